@@ -55,6 +55,7 @@ fn fill(store: &Store, recent: &TailCache) {
         batch,
         keys: None,
         counting: None,
+        sole_partition: false,
     };
     let appends: Vec<_> = (0..APPENDS).map(|_| Command::Append(vec![part.clone()])).collect();
     let mut items = vec![item(1, &[create])];

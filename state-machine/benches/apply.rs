@@ -47,6 +47,7 @@ fn appends(bytes: &Bytes, first: Option<u64>) -> Vec<Command> {
                 batch: batch.clone(),
                 keys: None,
                 counting: None,
+                sole_partition: false,
             }])
         })
         .collect()

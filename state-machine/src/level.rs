@@ -190,6 +190,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
     (Form::Cursor, 3, FormatLevel::SEALS), // with dead letters
     (Form::Cursor, 4, FormatLevel::KAFKA), // with a commit
+    (Form::Cursor, 5, FormatLevel::SERVICE), // its worker reads compacted records, then another form
     (Form::Cursors, 1, FormatLevel::CURSORS),
     (Form::Cursors, 2, FormatLevel::SERVICE), // with the lease of a lock whose cursor was deleted
     (Form::Archives, 1, FormatLevel::COPIES),
@@ -210,6 +211,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Placeholders, 1, FormatLevel::SERVICE),
     (Form::Row, 2, FormatLevel::SERVICE), // only its head
     (Form::Retries, 1, FormatLevel::SERVICE),
+    (Form::Log, 16, FormatLevel::SERVICE), // 12, for a schedule
 ];
 
 /// The meaning of a number.

@@ -41,8 +41,8 @@ pub enum Accepted {
     Appended(Vec<Appended>),
     /// The log, and whether it was created by this command.
     Created(LogDescription, bool),
-    /// The incarnation of the deleted log.
-    Deleted(Incarnation),
+    /// The incarnation of the deleted log, and that of the empty schedule that was deleted with it.
+    Deleted(Incarnation, Option<Incarnation>),
     /// The log's first readable offset.
     Trimmed(Incarnation, Offset),
     /// The log that has got a batch of placeholders.
@@ -133,6 +133,8 @@ pub struct Mirrored {
 pub struct RemovedRows {
     /// The batch with one deletion for each row. Its range is empty if no row was removed.
     pub deletions: Appended,
+    /// For a schedule, the batch that its target has got after that.
+    pub delivered: Option<Appended>,
     /// Another step has more to do at once.
     pub has_more: bool,
     /// Where the next step of a deletion by prefix begins.
@@ -209,9 +211,24 @@ pub struct LogDescription {
     /// They are in another row. Answers to commands have them; for reads, see
     /// [`crate::read::Reader::with_attributes`].
     pub attributes: Option<Attributes>,
+    /// The log is the first of so many partitions. It is 0 until a reader adds
+    /// [`crate::read::Reader::partitions`].
+    pub partitions: u32,
 }
 
 impl LogDescription {
+    /// Where a reader of compacted records begins. It is the start offset if there can be none.
+    #[must_use]
+    pub fn rows_from(&self) -> Offset {
+        Table::rows_from(self.table.as_deref(), self.start_offset)
+    }
+
+    /// Whether it is a topic's partition that may have compacted records.
+    #[must_use]
+    pub fn is_compacted(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| table.is_compacted(self.start_offset))
+    }
+
     /// The incarnation that clients see.
     #[must_use]
     pub fn shown(&self) -> Incarnation {
@@ -466,10 +483,17 @@ pub enum Refused {
     NoTable(LogName),
     /// The table's policy deletes rows, which its followers and caches would not notice.
     #[error(
-        "log {0:?} can't be used by key, because its topic's cleanup.policy is not compact. Read its \
-         records, or set cleanup.policy=compact"
+        "log {0:?} can't be used by key in this way, because its topic's cleanup.policy deletes \
+         records. With compact,delete you can get and write single keys, but not scan, cache or \
+         delete ranges of them. Read its records, or set cleanup.policy=compact"
     )]
     NoKeyAccess(LogName),
+    /// The append is meant for a whole topic.
+    #[error(
+        "log {log:?} is only partition 0 of a topic with {partitions} partitions, so nothing was \
+         appended. Write to the topic, or name the partition"
+    )]
+    Partitioned { log: LogName, partitions: u32 },
     /// The table's rows lag behind a change of its policy.
     #[error(
         "the rows of table {0:?} are still being built from its records. The request had no effect; \
@@ -502,6 +526,9 @@ pub enum Refused {
         if *.limit == "max_table_bytes" { ", or raise the limit" } else { "" }
     )]
     TableFull { log: LogName, limit: &'static str, after: u64, max: u64 },
+    /// The command breaks a rule about schedules.
+    #[error("{0}")]
+    Schedule(crate::schedule::Refusal),
     /// A split has given the log to another group.
     #[error("log {0:?} has just moved to a new group. The request had no effect; send it again")]
     Moved(LogName),
@@ -618,9 +645,11 @@ impl Refused {
             Self::TooManyLinks { .. } => 36,
             Self::NoTable(_) => 37,
             Self::NoKeyAccess(_) => 51,
+            Self::Partitioned { .. } => 61,
             Self::RowsNotReady(_) => 52,
             Self::PackedForTable(_) => 53,
             Self::NotGivenUp { .. } => 54,
+            Self::Schedule(_) => 60,
             Self::BadKey { .. } => 38,
             Self::KeyMismatch { .. } => 39,
             Self::TableFull { .. } => 40,

@@ -4,7 +4,9 @@
 mod access;
 mod batches;
 mod check;
+mod compacted;
 mod compaction;
+mod expiries;
 mod export;
 mod fingerprint;
 mod gap;
@@ -28,6 +30,8 @@ use std::ops::ControlFlow;
 pub use self::{
     batches::{BatchChecksum, StoredBatch},
     check::{CheckPosition, Checked, Damage, LogRange},
+    compacted::CompactedPage,
+    expiries::{DueTable, Expiries},
     export::Exported,
     fingerprint::Fingerprint,
     gap::Gap,
@@ -161,6 +165,15 @@ impl<V: View> Reader<V> {
         Ok(log)
     }
 
+    /// The number of partitions, if this log from the same view is partition 0 of several. Otherwise 0.
+    pub fn partitions(&self, log: &LogDescription) -> Result<u32, ViewError> {
+        if log.attributes_version == 0 || !crate::topic::is_name(log.name.as_str()) {
+            return Ok(0);
+        }
+        let row = self.view.get(&attributes::key(log.incarnation))?;
+        Ok(crate::topic::partitions(&Attributes::of_row(row)?))
+    }
+
     /// All principals, and the row about them.
     pub fn principals(&self) -> Result<(AccessMeta, Vec<(PrincipalName, Principal)>), ViewError> {
         let (mut meta, mut principals, mut damage) = (AccessMeta::default(), Vec::new(), None);
@@ -216,16 +229,6 @@ impl<V: View> Reader<V> {
         self.due_between(&from, &to, limit)
     }
 
-    /// Up to `limit` tables in which rows may have expired by the time `until`, the most urgent first.
-    pub fn tables_due(
-        &self,
-        until: TimestampMs,
-        limit: usize,
-    ) -> Result<Vec<(TimestampMs, LogName, Incarnation)>, ViewError> {
-        let to = keys::rows_due(TimestampMs(until.0.saturating_add(1)), Incarnation(0));
-        self.due_between(&[keys::ROWS_DUE], &to, limit)
-    }
-
     fn due_between(
         &self,
         from: &[u8],
@@ -264,10 +267,27 @@ impl<V: View> Reader<V> {
         after: Option<&str>,
         limit: usize,
     ) -> Result<Vec<CursorDescription>, ViewError> {
+        self.cursors_with_prefix(log, "", after, limit)
+    }
+
+    /// Like [`Self::cursors`], but only those whose names start with `prefix`. The others are not read.
+    pub fn cursors_with_prefix(
+        &self,
+        log: &LogDescription,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<Vec<CursorDescription>, ViewError> {
         // The row without a name is about all of them.
         let mut from = keys::cursor(CURSOR, log.incarnation, after.unwrap_or_default());
         from.push(0);
-        let to = keys::after_incarnation(CURSOR, log.incarnation);
+        let mut to = keys::cursor(CURSOR, log.incarnation, prefix);
+        let from = from.max(to.clone());
+        // No name has this byte.
+        to.push(u8::MAX);
+        if from >= to {
+            return Ok(Vec::new());
+        }
         let mut found = Vec::new();
         self.view.scan(&from, &to, &mut |key, row| {
             found.push((key.to_vec(), Cursor::decode(row)));
@@ -334,10 +354,22 @@ impl<V: View> Reader<V> {
             bytes = meta.map_or(0, |meta| meta.total_bytes.saturating_sub(first.bytes_before));
             oldest = Some(first.timestamp);
         }
-        let scene =
-            Scene { start: log.start_offset, end: log.next_offset, now, level: self.group.level };
+        let level = self.group.level;
+        let rows_from = log.rows_from();
+        let mut scene =
+            Scene { start: log.start_offset, rows_from, end: log.next_offset, now, level };
+        let covers_compacted = cursor.covers_compacted(name.as_str(), log.is_compacted(), level);
+        if covers_compacted && let Some(ahead) = self.compacted_ahead(log, cursor.position)? {
+            // They are counted as if they preceded the log's start without gaps.
+            scene.start.0 -= ahead.records;
+            oldest = Some(ahead.oldest);
+        }
         let session = Session::over(&self.view, self.group.clone());
-        let jobs = retries::count::jobs(&session, log.incarnation, name.as_str(), &cursor, scene)?;
+        let mut jobs =
+            retries::count::jobs(&session, log.incarnation, name.as_str(), &cursor, scene)?;
+        if covers_compacted {
+            jobs.trimmed = cursor.unacknowledged(Offset(0), rows_from);
+        }
         let records = jobs.unacknowledged();
         // A cursor counts what it has missed only when a worker comes, which may be never.
         let missed = cursor.missed_records.saturating_add(jobs.trimmed);

@@ -1,4 +1,4 @@
-//! What rules and links have to know about topics: the names of partitions, and their mark.
+//! What rules, links and answers have to know about topics: the names of partitions, their mark, and their number.
 //!
 //! `quorate_proto::topics` defines the stored form. This crate doesn't know the wire, so a test of
 //! the node compares the two.
@@ -14,7 +14,27 @@ pub const PARTITION_OF: &str = "kafka.partition_of";
 /// An attribute that the first partition of every topic has.
 pub const PARTITIONS: &str = "kafka.partitions";
 
+/// Without this attribute, a log has no other partitions.
+const ID: &str = "kafka.id";
+
 const MAX_PARTITIONS: u32 = 10_000;
+const MAX_NAME_BYTES: usize = 249;
+
+/// Whether a topic can have this name.
+#[must_use]
+pub fn is_name(name: &str) -> bool {
+    let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+    !matches!(name, "" | "." | "..") && name.len() <= MAX_NAME_BYTES && name.bytes().all(allowed)
+}
+
+/// The number of partitions, if a log with these attributes is the first of several. Otherwise 0.
+pub(crate) fn partitions(attributes: &Attributes) -> u32 {
+    let entries = attributes.entries();
+    let count = entries.get(PARTITIONS).and_then(|count| count.parse().ok());
+    count
+        .filter(|count| (2..=MAX_PARTITIONS).contains(count) && entries.contains_key(ID))
+        .unwrap_or(0)
+}
 
 /// The topic, if `log` is named like one of its partitions after the first.
 #[must_use]

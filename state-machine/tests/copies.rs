@@ -70,12 +70,16 @@ impl Group {
     ) -> Result<Accepted, Refused> {
         let stamp = Stamp {
             time: TimestampMs(self.agreed_ms.unwrap_or(wall)),
-            tenure: self.led_ms.map(|ms| Tenure { term: self.term, ms }),
+            tenure: self.tenure(),
             trust: self.agreed_ms.map(|_| Trust { grant_ms: GRANT_MS }),
         };
         let mut entry = EntryBuilder::for_stamp(stamp);
         entry.push(&command.into());
         self.run_bytes(entry.finish(stamp.time))
+    }
+
+    pub(super) fn tenure(&self) -> Option<Tenure> {
+        self.led_ms.map(|ms| Tenure { term: self.term, ms })
     }
 
     /// Later entries are those of a new leader.
@@ -178,6 +182,7 @@ pub(super) fn append(epoch: Option<u64>, sequence: Option<u64>) -> Append {
         batch: pair(),
         keys: None,
         counting: None,
+        sole_partition: false,
     })
 }
 
@@ -262,7 +267,15 @@ pub(super) fn queue() -> LogCopy {
 
 pub(super) fn claim(cursor: &str) -> ClaimRecords {
     let (attempt, worker, create) = ([1; 16], "w".into(), Some((Mode::Shared, Start::Oldest)));
-    let ask = Ask { attempt, worker, lease_ms: 9, max_records: 9, max_deliveries: None, create };
+    let ask = Ask {
+        attempt,
+        worker,
+        lease_ms: 9,
+        max_records: 9,
+        max_deliveries: None,
+        create,
+        compacted: false,
+    };
     ClaimRecords { id: id(cursor), ask }
 }
 

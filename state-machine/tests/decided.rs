@@ -46,6 +46,7 @@ fn claim(cursor: &str) -> ClaimRecords {
         max_records: 0,
         create: Some((Mode::Ordered, Start::End)),
         max_deliveries: None,
+        compacted: false,
     };
     ClaimRecords { id: id(cursor), ask }
 }

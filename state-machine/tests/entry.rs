@@ -45,6 +45,7 @@ fn part() -> impl Strategy<Value = AppendPart> {
             batch: batch(&values),
             keys: None,
             counting: None,
+            sole_partition: false,
         })
 }
 
@@ -218,6 +219,7 @@ fn the_largest_overheads_are_as_stated() {
         batch: batch.packed_as(Packed::new(Packing::Kafka, plain, 4)).sent_as(Some(3)),
         keys: None,
         counting: Some(Counting { epoch: u32::MAX, may_resume: true }),
+        sole_partition: false,
     };
     let bytes = part.batch.body.plain_len();
     for parts in [1, 2, 64] {

@@ -38,6 +38,7 @@ fn append(producer: u64, sequence: u64) -> Command {
         batch: Batch::validate(encode([record]), None).expect("a valid batch"),
         keys: None,
         counting: None,
+        sole_partition: false,
     }])
 }
 

@@ -51,6 +51,7 @@ pub(super) fn append(to: &str, bytes: usize) -> Command {
         batch: Batch::validate(batch, None).unwrap(),
         keys: None,
         counting: None,
+        sole_partition: false,
     };
     Append::one(part).into()
 }

@@ -52,6 +52,7 @@ pub(super) fn write(changes: &[Change<'_>], conditions: &[(&str, Option<u64>)]) 
         counting: None,
         keys: Some(keys.collect()),
         batch: batch(changes),
+        sole_partition: false,
     })
 }
 

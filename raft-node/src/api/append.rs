@@ -64,6 +64,9 @@ async fn any_part(
         Box::pin(levels::needs(context, group, level, what)).await?;
     }
     let keys = tables::conditions(conditions.table, conditions.keys)?;
+    // Only apply can tell a retry from a new append, so a lower level ignores the condition, as older nodes do.
+    let sole_partition = conditions.sole_partition
+        && context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
     let part = AppendPart {
         log,
         expected_offset: conditions.expected_offset.map(Offset),
@@ -72,6 +75,7 @@ async fn any_part(
         counting,
         incarnation: conditions.incarnation.map(Incarnation),
         keys,
+        sole_partition,
         batch,
     };
     if part.keys.is_some() {

@@ -141,6 +141,8 @@ pub struct Context {
     /// The Raft log that each group keeps for slow followers.
     pub log_retain_bytes: u64,
     pub placement: Arc<Placement>,
+    /// The numbers of partitions that reads have found.
+    pub partition_counts: super::read::PartitionCounts,
     /// Where expired records are read from.
     pub archive: ArchiveReads,
     /// Finds other copies of damaged data.

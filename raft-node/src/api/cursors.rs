@@ -184,6 +184,7 @@ pub(super) async fn claim(
         None => None,
     };
     needs_level(context, group).await?;
+    let has_level = context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
     let ask = Ask {
         attempt,
         worker: request.worker.into(),
@@ -191,11 +192,11 @@ pub(super) async fn claim(
         max_records: if request.max_records == 0 { MAX_RECORDS } else { request.max_records },
         max_deliveries: Some(request.max_deliveries)
             .filter(|most| *most > 0 && counts_precisely(context, group)),
+        compacted: request.compacted && has_level,
         create,
     };
     let log = id.log.clone();
     let command = caller.asks(ClaimRecords { id, ask });
-    let has_level = context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
     let idle = match has_level && is_consumer(&request.cursor) {
         true => idle_claims::answer(context, group, &command, deadline).await?,
         false => None,
@@ -220,7 +221,18 @@ pub(super) async fn claim(
     context.metrics.add(Name::CursorClaims, counted, 1);
     let (outcome, (incarnation, claimed)) = done?;
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
-    let Claimed { mode, claim, handed, holder, mut retry_ms, next, state, missed } = *claimed;
+    let Claimed {
+        mode,
+        claim,
+        handed,
+        holder,
+        mut retry_ms,
+        next,
+        state,
+        missed,
+        partitions,
+        skips_compacted,
+    } = *claimed;
     let is_idle = mode == Mode::Shared && claim.is_none();
     let full = is_idle && next < outcome.next_offset;
     if is_idle && has_level && holder.is_some() {
@@ -240,6 +252,8 @@ pub(super) async fn claim(
         next_offset: if full { outcome.next_offset.0 } else { next.0 },
         full,
         takes_untried: has_level,
+        partitions,
+        skips_compacted,
         state,
         missed: missed.map(|missed| MissedSpan {
             from_offset: missed.span.from.0,
@@ -304,7 +318,7 @@ fn committed(cursor: &Cursor) -> Option<CursorCommit> {
     cursor.committed().map(|(offset, epoch)| CursorCommit { offset: offset.0, epoch })
 }
 
-fn info(found: CursorDescription) -> CursorInfo {
+pub(super) fn info(found: CursorDescription) -> CursorInfo {
     let CursorDescription { name, cursor, records, jobs, bytes, missed, oldest, now } = found;
     let claims = cursor.claims.iter().map(|claim| CursorClaim {
         claim: claim.number,

@@ -27,7 +27,7 @@ use super::{
     context::{Context, Deadline},
     errors::ApiError,
     forward, levels, read,
-    relay::{Errand, Gathered, MAX_ANSWER_BYTES},
+    relay::{Errand, Listed, Listing, MAX_ANSWER_BYTES},
     retention, tables,
 };
 use crate::{raft::group::Role, read::consistency::Provenance, runtime};
@@ -95,6 +95,9 @@ pub(super) async fn create(
         attributes::needs_level(context, group).await?;
     }
     super::levels::founded(context, group, deadline).await?;
+    let guard =
+        super::partition_guard::check(context, &caller, &name, attributes.as_ref(), deadline);
+    Box::pin(guard).await?;
     let if_absent = request.if_absent;
     let command = CreateLog { name, if_absent, read_level, retention, table, attributes };
     let (outcome, (log, created)) = context.execute(group, caller.asks(command), deadline).await?;
@@ -277,12 +280,6 @@ pub(super) async fn list(
         "" => None,
         token => Some(LogName::new(token)?),
     };
-    if forward::requested(request.consistency.as_ref()) {
-        return Err(ApiError::unsupported(
-            "a list of logs can't be forwarded, because its groups may have different leaders; use \
-             ON_UNMET_WAIT",
-        ));
-    }
     let mut found: Vec<(GroupId, LogDescription)> = Vec::new();
     let mut states = BTreeMap::new();
     let errand = Errand::new(context, caller, deadline);
@@ -296,19 +293,13 @@ pub(super) async fn list(
     // Relayed calls have neither field.
     let allow_partial = std::mem::take(&mut request.allow_partial);
     let earlier: BTreeSet<u32> = std::mem::take(&mut request.skip_groups).into_iter().collect();
-    let pattern = format!("{}*", request.prefix);
-    let is_skipped = |group: &u32| earlier.contains(group) || !layout.may_hold(*group, &pattern);
-    let skipped: Option<Vec<u32>> =
-        allow_partial.then(|| (0..layout.groups()).filter(is_skipped).collect());
-    let view = |group, deadline| read::view(context, group, request.consistency.clone(), deadline);
-    let Gathered { local, relayed: others, mut missing } =
-        errand.gather_available(skipped.as_deref(), &request, ask, view).await?;
-    if local.is_empty()
-        && others.is_empty()
-        && let Some((_, error)) = missing.pop_first()
-    {
-        return Err(error);
-    }
+    let listing = Listing {
+        prefix: &request.prefix,
+        consistency: request.consistency.as_ref(),
+        skip_groups: allow_partial.then_some(&earlier),
+    };
+    let Listed { views, relayed: others, missing_groups } =
+        errand.gather_listing(listing, &request, ask).await?;
     let is_visible = |log: &str| -> Result<bool, ApiError> {
         let access = &context.access;
         Ok(access.may_see(context, caller, log)?
@@ -316,10 +307,7 @@ pub(super) async fn list(
                 && access.may(context, caller, Action::Append, Some(log))?))
     };
     let mut headers = Vec::with_capacity(layout.groups() as usize);
-    for (group, view) in local {
-        if !crate::layout::covers(layout, view.state.share()) {
-            return Err(ApiError::was_split(group));
-        }
+    for (group, view) in views {
         let mut after = after.clone();
         let mut visible = 0;
         // Logs that the caller may not read are left out, also from the token of the next page.
@@ -361,10 +349,7 @@ pub(super) async fn list(
     all.groups = layout.groups();
     all.splits = layout.splits();
     all.heir = layout.heir();
-    if allow_partial {
-        let is_missing = |group: &u32| earlier.contains(group) || missing.contains_key(group);
-        all.missing_groups = (0..layout.groups()).filter(is_missing).collect();
-    }
+    all.missing_groups = missing_groups;
     Ok(all)
 }
 

@@ -4,15 +4,16 @@
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
 //! - `cluster_check`, `entrance`, `append_limit`, `answers`, `context`: what every call passes through.
 //! - `submitted`: the wait for a command's outcome.
-//! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `idle_claims`, `read`: the calls of clients; `copies`
+//! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `cursor_list`, `idle_claims`, `read`: the calls of clients; `copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `goals`, `levels`, `leadership`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `presence`: which gateways, archivers and mirrors have reported to this node.
 //! - `intake`: checks, unpacks and packs the batches of appends and copies.
-//! - `topic_shares`: what `recent` reports about topics and Kafka gateways.
+//! - `topic_shares`, `kafka_gateways`: what `recent` reports about topics and Kafka gateways.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `assignments`: which worker should claim a partition; `rosters`: the workers that have asked.
+//! - `partition_guard`: keeps other logs out of the places of a topic's partitions.
 //! - `split_guard`: which logs a split must not separate.
 //! - `salvage`: what a salvaged node refuses; `disk_space` and `storage_quota`: what a full disk and a full quota do.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
@@ -32,6 +33,7 @@ pub mod cluster_check;
 pub mod context;
 mod copies;
 pub mod copy;
+mod cursor_list;
 mod cursors;
 mod digests;
 mod disk_space;
@@ -44,6 +46,7 @@ pub mod health;
 mod idle_claims;
 mod intake;
 pub mod join;
+mod kafka_gateways;
 pub mod leadership;
 mod levels;
 pub mod links;
@@ -51,6 +54,7 @@ pub mod logs;
 mod lost_records;
 mod members;
 mod metadata;
+mod partition_guard;
 mod placement;
 pub mod position;
 pub mod presence;
@@ -73,6 +77,6 @@ mod status;
 mod storage_quota;
 pub mod submitted;
 mod tables;
-mod topic_shares;
+pub mod topic_shares;
 #[cfg(feature = "planted")]
 mod torn_batch;

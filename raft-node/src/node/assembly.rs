@@ -342,6 +342,7 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
         metrics,
         receipts: Default::default(),
         rosters: Default::default(),
+        partition_counts: Default::default(),
         services: Default::default(),
         log_retain_bytes: settings.compaction.retain_bytes,
         salvaged: Default::default(),

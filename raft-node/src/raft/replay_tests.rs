@@ -36,6 +36,7 @@ pub(crate) fn append(log: &str) -> Command {
         batch: Batch::validate(encode([RecordRef::default()]), None).unwrap(),
         keys: None,
         counting: None,
+        sole_partition: false,
     }])
 }
 

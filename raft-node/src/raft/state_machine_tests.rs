@@ -178,6 +178,7 @@ fn entries_that_may_take_long_are_applied_on_another_thread() {
         batch,
         keys: None,
         counting: None,
+        sole_partition: false,
     }]);
     let trim = Command::TrimLog(TrimLog { name: log(), before: Offset(1), incarnation: None });
     let item = |commands: &[&Command]| {

@@ -46,6 +46,7 @@ fn part(log: usize, values: &[Vec<u8>], sequence: Option<u64>) -> AppendPart {
         batch: Batch::validate(encode(records), None).unwrap(),
         keys: None,
         counting: None,
+        sole_partition: false,
     }
 }
 

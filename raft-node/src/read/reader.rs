@@ -388,6 +388,7 @@ mod tests {
             attributes_version: 0,
             lineage: Default::default(),
             attributes: None,
+            partitions: 0,
         };
         let cached = CachedLog { applied: at(3, 20), log, term: Some((LogIndex(10), Term(3))) };
         let after = |term, index, incarnation| {

@@ -93,6 +93,7 @@ fn seeds() -> Vec<Bytes> {
             incarnation: Some(1),
             keys: Default::default(),
             table: Default::default(),
+            sole_partition: true,
         }),
         ..Default::default()
     };

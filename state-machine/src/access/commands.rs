@@ -296,6 +296,7 @@ pub(crate) fn audit_part(batch: Batch) -> AppendPart {
         batch,
         keys: None,
         counting: None,
+        sole_partition: false,
     }
 }
 

@@ -1,8 +1,8 @@
 //! Append: checks every part first, and then appends all of them or none.
 //!
 //! The checks of a part, in order: the log exists; it is the expected incarnation; the (producer,
-//! sequence) is not a repetition, nor of a fenced epoch; the log is no mirror's copy; the writer epoch; the expected offset; the sequence;
-//! a table's conditions and limits.
+//! sequence) is not a repetition, nor of a fenced epoch; the log is no mirror's copy; it is the sole partition; the
+//! writer epoch; the expected offset; the sequence; a table's conditions and limits.
 //!
 //! Repetitions come before the conditions on purpose. A retry asks what happened to the first
 //! attempt, and that answer never changes. A writer may have been fenced, or another may have
@@ -18,6 +18,7 @@ use crate::{
     access::PrincipalName,
     access::decided::{self, Limits},
     apply::{Applied, Context, Done, Session, or_refuse},
+    attributes,
     codec::owned,
     command::{Append, CursorId, PartView},
     cursor::{self, Ack, apply::Acknowledged},
@@ -35,6 +36,7 @@ use crate::{
     },
     record_times,
     retention::{self, savings},
+    schedule,
     table::{self, append::Changes},
     types::{Incarnation, Offset, Sequence, TimestampMs, WriterEpoch},
     values::LogMeta,
@@ -204,7 +206,8 @@ fn check<V: View>(
     if let Some(asked) = h.incarnation
         && asked != log.shown()
     {
-        let refused = Refused::LogRecreated { name: name(), asked, actual: log.shown() };
+        let recreated = Refused::LogRecreated { name: name(), asked, actual: log.shown() };
+        let refused = partitioned(session, part, &log)?.unwrap_or(recreated);
         return Ok(Verdict::Refused(Some(log), refused));
     }
     if log.copying.is_some() {
@@ -232,6 +235,12 @@ fn check<V: View>(
         Ok(rows) => rows,
         Err(refused) => return Ok(Verdict::Refused(Some(log), refused)),
     };
+    if log.is_schedule()
+        && let Some(batch) = part.body().as_plain()
+        && let Some(refused) = schedule::rules::refuses_batch(session, part.log, batch)?
+    {
+        return Ok(Verdict::Refused(Some(log), refused));
+    }
     let counted = h.counting.map(|counting| (counting.epoch, got));
     let producer = h.producer.map(|(id, _)| Writer { id, head: head.0, first: head.1, counted });
     Ok(Verdict::New { log, producer, rows })
@@ -282,6 +291,20 @@ pub(crate) fn fencing(name: &str, log: &LogMeta, asked: Option<WriterEpoch>) -> 
     }
 }
 
+/// Refuses a part that is meant for a whole topic. This precedes the other conditions, which may be meant for another
+/// partition. It also precedes a gap in the sequence, so all batches of a pipeline get the same answer.
+pub(super) fn partitioned<V: View>(
+    session: &Session<'_, V>,
+    part: &PartView<'_>,
+    log: &LogMeta,
+) -> Result<Option<Refused>, ViewError> {
+    if !part.sole_partition {
+        return Ok(None);
+    }
+    let partitions = attributes::partitions(session, part.log, log)?;
+    Ok((partitions > 0).then(|| Refused::Partitioned { log: owned(part.log), partitions }))
+}
+
 /// The checks of an append that is not a repetition.
 fn conditions<V: View>(
     session: &Session<'_, V>,
@@ -294,6 +317,9 @@ fn conditions<V: View>(
     let h = &part.header;
     let name = || owned(part.log);
     if let Some(refused) = log.mirroring.refusal(part.log) {
+        return Ok(Some(refused));
+    }
+    if let Some(refused) = partitioned(session, part, log)? {
         return Ok(Some(refused));
     }
     if let Some(refused) = fencing(part.log, log, h.writer_epoch) {

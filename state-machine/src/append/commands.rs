@@ -25,6 +25,8 @@ const STEP_DEAD_LETTERS: u8 = 26;
 const KEYED: u8 = 33;
 /// [`KEYED`], with parts that have no records.
 const GUARDED: u8 = 52;
+/// [`GUARDED`], with [`AppendPart::sole_partition`] after each part's key conditions.
+const SOLE: u8 = 77;
 
 /// Appends one batch to each of one or more logs, and acknowledges records of cursors: all or nothing. A
 /// deduplicated retry acknowledges nothing again.
@@ -51,6 +53,7 @@ impl Append {
         (STEP_DEAD_LETTERS, FormatLevel::SEALS),
         (KEYED, FormatLevel::TABLES),
         (GUARDED, FormatLevel::SAFEGUARDS),
+        (SOLE, FormatLevel::SERVICE),
     ];
 
     /// An append to one log.
@@ -65,10 +68,15 @@ impl Append {
         out: &mut impl Output,
     ) {
         let guarded = parts.iter().any(AppendPart::is_guard);
-        let keyed = guarded || parts.iter().any(|part| part.keys.is_some());
+        let sole = parts.iter().any(|part| part.sole_partition);
+        let keyed = guarded || sole || parts.iter().any(|part| part.keys.is_some());
         match acks {
             _ if keyed => {
-                let kind = if guarded { GUARDED } else { KEYED };
+                let kind = match (sole, guarded) {
+                    (true, _) => SOLE,
+                    (false, true) => GUARDED,
+                    (false, false) => KEYED,
+                };
                 out.extend_from_slice(&[kind, u8::from(acks.is_some())]);
                 acks.iter().for_each(|acks| cursor::codec::put_acks(out, acks, true));
             }
@@ -86,6 +94,9 @@ impl Append {
             if keyed {
                 KeyCondition::put_all(out, part.keys.as_deref());
             }
+            if sole {
+                out.push(u8::from(part.sole_partition));
+            }
         }
     }
 
@@ -94,7 +105,7 @@ impl Append {
         entry: &Bytes,
         input: &mut Input<'a>,
     ) -> Result<CommandView<'a>, Malformed> {
-        let keyed = matches!(kind, KEYED | GUARDED);
+        let keyed = matches!(kind, KEYED | GUARDED | SOLE);
         let has_acks = if keyed { input.flag()? } else { kind != APPEND };
         let acks = has_acks.then(|| cursor::codec::acks(input, kind != STEP)).transpose()?;
         let count = input.u8()?;
@@ -106,6 +117,7 @@ impl Append {
             if keyed {
                 part.keys = KeyCondition::read_all(entry, input)?;
             }
+            part.sole_partition = kind == SOLE && input.flag()?;
             Ok(part)
         };
         let parts = (0..count).map(part).collect::<Result<Vec<_>, Malformed>>()?;
@@ -149,6 +161,8 @@ pub struct AppendPart {
     pub incarnation: Option<Incarnation>,
     /// `Some`: the log must be a table, with these rows.
     pub keys: Option<Vec<KeyCondition>>,
+    /// The log must not be partition 0 of several.
+    pub sole_partition: bool,
     pub batch: Batch,
 }
 
@@ -186,6 +200,8 @@ pub struct PartView<'a> {
     pub header: PartHeader,
     /// As in [`AppendPart`]. They are not stored.
     pub keys: Option<Vec<KeyCondition>>,
+    /// As in [`AppendPart`]. It is not stored.
+    pub sole_partition: bool,
     /// Header and batch: the value to store, a slice of the entry.
     pub stored: Bytes,
     /// Where the batch begins in `stored`.
@@ -201,13 +217,16 @@ impl<'a> PartView<'a> {
         let log = input.log_str()?;
         let length = input.u32()?;
         let part = input.bytes(length as usize)?;
-        let (header, batch_at) =
-            if kind == GUARDED { PartHeader::parse_any(part)? } else { PartHeader::parse(part)? };
+        let (header, batch_at) = match kind {
+            GUARDED | SOLE => PartHeader::parse_any(part)?,
+            _ => PartHeader::parse(part)?,
+        };
         // An end-to-end check: the bytes to store are those that were accepted from the client.
         if crc32c::crc32c(&part[batch_at..]) != header.stored_crc32c() {
             return Err(Malformed("a batch does not have its checksum"));
         }
-        Ok(Self { log, header, keys: None, stored: entry.slice_ref(part), batch_at })
+        let stored = entry.slice_ref(part);
+        Ok(Self { log, header, keys: None, sole_partition: false, stored, batch_at })
     }
 
     /// See [`AppendPart::is_guard`].
@@ -242,6 +261,7 @@ impl<'a> PartView<'a> {
             counting: h.counting,
             incarnation: h.incarnation,
             keys: self.keys.clone(),
+            sole_partition: self.sole_partition,
             batch: Batch {
                 body: self.body(),
                 sent_bytes: h.sent_bytes,

@@ -1,6 +1,6 @@
 //! Guards: parts of an append that have no records, and only check a table.
 
-use super::apply::fencing;
+use super::apply::{fencing, partitioned};
 use crate::{
     access::decided::Limits,
     apply::{Done, Session},
@@ -18,6 +18,11 @@ pub(super) fn check<V: View, T>(
     session: &mut Session<'_, V>,
     part: &PartView<'_>,
 ) -> Result<Option<Done<T>>, ViewError> {
+    if let Some(log) = session.log(part.log)?.cloned()
+        && let Some(refused) = partitioned(session, part, &log)?
+    {
+        return Ok(Some(Done::refused(Some(&log), refused)));
+    }
     let log = match logs::find(session, part.log, part.header.incarnation)? {
         Ok(log) => log,
         Err(refused) => return Ok(Some(refused)),

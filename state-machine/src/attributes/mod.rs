@@ -141,6 +141,18 @@ pub(crate) fn has_mark<V: View>(
     Ok(is_marked)
 }
 
+/// The number of partitions, if the log is partition 0 of several. Otherwise 0.
+pub(crate) fn partitions<V: View>(
+    session: &Session<'_, V>,
+    name: &str,
+    log: &LogMeta,
+) -> Result<u32, ViewError> {
+    if !crate::topic::is_name(name) {
+        return Ok(0);
+    }
+    Ok(load(session, log)?.map_or(0, |found| crate::topic::partitions(&found.attributes)))
+}
+
 /// Gives a log these attributes unless it has them, and adds a change to the digest. The caller stores the log.
 pub(crate) fn store<V: View>(
     session: &mut Session<'_, V>,

@@ -155,8 +155,10 @@ pub(super) fn would_trim_unread<V: View>(
         && !super::holds::has_consumer(session, log.incarnation)?)
 }
 
-pub(super) fn offset_of(log: &LogMeta, start: Start) -> Offset {
+/// `compacted`: the oldest record may be a compacted one.
+pub(super) fn offset_of(log: &LogMeta, start: Start, compacted: bool) -> Offset {
     match start {
+        Start::Oldest if compacted => log.rows_from(),
         Start::Oldest => log.start_offset,
         Start::End => log.next_offset,
         Start::At(offset) => offset,
@@ -164,8 +166,13 @@ pub(super) fn offset_of(log: &LogMeta, start: Start) -> Offset {
 }
 
 pub(super) fn scene<V: View>(session: &Session<'_, V>, log: &LogMeta) -> Scene {
-    let (start, end) = (log.start_offset, log.next_offset);
-    Scene { start, end, now: session.lease_time(), level: session.group.level }
+    Scene {
+        start: log.start_offset,
+        rows_from: log.rows_from(),
+        end: log.next_offset,
+        now: session.lease_time(),
+        level: session.group.level,
+    }
 }
 
 /// Checks an acknowledgement without storing its result.

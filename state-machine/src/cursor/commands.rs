@@ -17,6 +17,7 @@ use crate::{
         decided::{self, Limits},
     },
     apply::{Applied, Context, Done, Session, or_refuse},
+    attributes,
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{Kinds, Replicated, answer},
     keys::{self, HOLD},
@@ -40,6 +41,8 @@ const RELEASE: u8 = 22;
 const ACK_DEAD_LETTERS: u8 = 61;
 /// [`ACK`], whose records in `back` were not tried.
 const ACK_UNTRIED: u8 = 75;
+/// [`CLAIM_LIMITED`] of a worker that reads compacted records. The limit 0 stands for none.
+const CLAIM_COMPACTED: u8 = 78;
 
 /// Identifies a cursor.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,11 +63,20 @@ pub struct ClaimRecords {
 answer!(ClaimRecords => Claimed(incarnation: Incarnation, claimed: Box<Claimed>));
 
 impl Replicated for ClaimRecords {
-    const KINDS: Kinds = &[(CLAIM, FormatLevel::CURSORS), (CLAIM_LIMITED, FormatLevel::DELIVERIES)];
+    const KINDS: Kinds = &[
+        (CLAIM, FormatLevel::CURSORS),
+        (CLAIM_LIMITED, FormatLevel::DELIVERIES),
+        (CLAIM_COMPACTED, FormatLevel::SERVICE),
+    ];
 
     fn encode(&self, out: &mut impl Output) {
         let Self { id, ask } = self;
-        out.push(if ask.max_deliveries.is_some() { CLAIM_LIMITED } else { CLAIM });
+        let kind = match ask.max_deliveries {
+            _ if ask.compacted => CLAIM_COMPACTED,
+            Some(_) => CLAIM_LIMITED,
+            None => CLAIM,
+        };
+        out.push(kind);
         put_id(out, id);
         out.extend_from_slice(&ask.attempt);
         put_text(out, &ask.worker);
@@ -75,8 +87,8 @@ impl Replicated for ClaimRecords {
             out.push(u8::from(mode == Mode::Shared));
             put_start(out, start);
         }
-        if let Some(most) = ask.max_deliveries {
-            out.extend_from_slice(&most.to_le_bytes());
+        if kind != CLAIM {
+            out.extend_from_slice(&ask.max_deliveries.unwrap_or(0).to_le_bytes());
         }
     }
 
@@ -92,7 +104,12 @@ impl Replicated for ClaimRecords {
             lease_ms: input.u64()?,
             max_records: input.u32()?,
             create: if input.flag()? { Some((mode(input)?, start(input)?)) } else { None },
-            max_deliveries: (kind == CLAIM_LIMITED).then(|| input.u32()).transpose()?,
+            max_deliveries: match kind {
+                CLAIM_LIMITED => Some(input.u32()?),
+                CLAIM_COMPACTED => Some(input.u32()?).filter(|most| *most > 0),
+                _ => None,
+            },
+            compacted: kind == CLAIM_COMPACTED,
         };
         Ok(Self { id, ask })
     }
@@ -112,7 +129,8 @@ impl Replicated for ClaimRecords {
         let mut cursor = match (found.clone(), ask.create) {
             (Some(cursor), _) => cursor,
             (None, Some((mode, start))) => {
-                Cursor::new(mode, offset_of(&log, start), summary(session, of)?.first_claim)
+                let position = offset_of(&log, start, ask.takes_compacted(mode));
+                Cursor::new(mode, position, summary(session, of)?.first_claim)
             }
             (None, None) => {
                 let (log, cursor) = (id.log.clone(), id.name.clone());
@@ -147,6 +165,8 @@ impl Replicated for ClaimRecords {
             lock::before_claim(session, of, &mut cursor)?;
         }
         let mut claimed = hand_out(session, &log, id, &mut cursor, ask)?;
+        claimed.partitions = attributes::partitions(session, id.log.as_str(), &log)?;
+        claimed.skips_compacted = ask.skips_compacted(&log, &claimed, !exists);
         retries::page_out(session, of, name, &mut cursor)?;
         let waiting = retries::load(session, of, name, &cursor)?;
         if let Some(retries) = waiting.filter(|_| claimed.claim.is_none()) {
@@ -346,8 +366,12 @@ impl Replicated for SetCursor {
         if cursor.mode != *mode {
             return refuse(wrong_mode(id, cursor.mode));
         }
+        let compacted = cursor.covers_compacted(name, log.is_compacted(), session.group.level);
+        if !exists {
+            cursor.position = offset_of(&log, Start::Oldest, compacted);
+        }
         if let Some(to) = to {
-            let to = offset_of(&log, *to);
+            let to = offset_of(&log, *to, compacted);
             if to > log.next_offset {
                 return refuse(beyond(id, to, &log));
             }

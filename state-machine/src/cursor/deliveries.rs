@@ -13,7 +13,8 @@ impl Cursor {
     ) -> Result<(), AckRefused> {
         match self.mode {
             Mode::Ordered => {
-                if from <= self.position && self.claims.iter().any(|held| held.number == claim) {
+                let is_held = self.claims.iter().any(|held| held.number == claim);
+                if is_held && self.may_be_first(from, scene) {
                     self.deliveries = self.deliveries.saturating_sub(1);
                 }
             }
@@ -32,11 +33,11 @@ impl Cursor {
     }
 
     /// Takes back the count of the records that a claim gives back untried.
-    pub(super) fn discount_untried(&mut self, claim: u64, ack: &Ack) {
+    pub(super) fn discount_untried(&mut self, claim: u64, ack: &Ack, scene: Scene) {
         let back = if ack.untried { ack.back.as_slice() } else { &[] };
         if self.mode == Mode::Ordered {
             // Only the record at the position is counted.
-            if back.iter().any(|span| span.from <= self.position) {
+            if back.iter().any(|span| self.may_be_first(span.from, scene)) {
                 self.deliveries = self.deliveries.saturating_sub(1);
             }
             return;

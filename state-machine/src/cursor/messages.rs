@@ -18,6 +18,8 @@ pub struct Ask {
     pub max_records: u32,
     /// Shared: the maximum number of deliveries of a record.
     pub max_deliveries: Option<u32>,
+    /// Ordered: the worker also reads compacted records.
+    pub compacted: bool,
     /// The cursor is made with this if there is none.
     pub create: Option<(Mode, Start)>,
 }
@@ -50,6 +52,10 @@ pub struct Claimed {
     pub state: Bytes,
     /// See [`super::Cursor::missed`].
     pub missed: Option<Missed>,
+    /// The log is the first of so many partitions. Otherwise 0.
+    pub partitions: u32,
+    /// The cursor has passed over compacted records that [`Ask::compacted`] would deliver.
+    pub skips_compacted: bool,
 }
 
 /// What a worker has done.

@@ -10,6 +10,7 @@
 //!
 //! - `commands`, `codec`, `apply`: the commands, and the fields and steps that they share.
 //! - `commit`: the committed offsets of Kafka's consumer groups.
+//! - `compacted`: ordered cursors below the start of a table's log.
 //! - `copy`: cursors in copies of logs.
 //! - `holds`: how cursors affect retention.
 //! - `deliveries`: which claims don't count as deliveries.
@@ -27,6 +28,7 @@ pub(crate) mod apply;
 pub(crate) mod codec;
 pub(crate) mod commands;
 pub(crate) mod commit;
+mod compacted;
 pub(crate) mod copy;
 mod deliveries;
 pub(crate) mod holds;
@@ -56,6 +58,7 @@ use self::{
 pub use self::{
     copy::{CursorCopy, Delivered},
     leases::Leases,
+    lock::LOG_PREFIX as LOCK_PREFIX,
     messages::{Ack, AckRefused, Ask, Claimed, Start},
     missed::Missed,
     retries::count::Jobs,
@@ -184,6 +187,8 @@ pub struct Cursor {
     stored_alone: Vec<u64>,
     /// Ordered: the last commit.
     commit: Option<Commit>,
+    /// Ordered: the worker of the last claim reads compacted records. Copies of the cursor leave this out.
+    takes_compacted: bool,
 }
 
 /// Lost claims that are remembered. Older ones are lost as well; only a worker that repeats an
@@ -201,6 +206,8 @@ const CLAIMS: usize = 1024;
 pub(crate) struct Scene {
     /// The first record that the log still has.
     pub start: Offset,
+    /// Compacted records begin here. It is at most `start`.
+    pub rows_from: Offset,
     /// One past its last record.
     pub end: Offset,
     /// On the clock of leases.
@@ -228,6 +235,7 @@ impl Cursor {
             lost: Vec::new(),
             stored_alone: Vec::new(),
             commit: None,
+            takes_compacted: false,
         }
     }
 
@@ -273,7 +281,8 @@ impl Cursor {
             known.expires_ms = expires_ms;
         }
         self.forget_past_end();
-        self.skip_gone(scene);
+        let takes_compacted = ask.takes_compacted(self.mode);
+        self.skip_gone(Scene { start: scene.oldest(takes_compacted), ..scene });
         let number = match self.claims.iter().find(|claim| claim.attempt == ask.attempt) {
             Some(known) => Some(known.number),
             None => {
@@ -290,6 +299,9 @@ impl Cursor {
                 })
             }
         };
+        if number.is_some() {
+            self.takes_compacted = takes_compacted;
+        }
         let handed = match (number, self.mode) {
             (None, _) => Vec::new(),
             (Some(_), Mode::Ordered) => vec![Handed {
@@ -311,6 +323,8 @@ impl Cursor {
             state: self.state.clone(),
             // It is for the worker of an ordered cursor, not for those that wait to replace it.
             missed: self.missed.filter(|_| number.is_some() || self.mode == Mode::Shared),
+            partitions: 0,
+            skips_compacted: false,
         }
     }
 
@@ -378,7 +392,7 @@ impl Cursor {
         let ended = match self.mode {
             Mode::Ordered => {
                 self.advance(&ack.done, scene, strict)?;
-                self.discount_untried(number, ack);
+                self.discount_untried(number, ack, scene);
                 let ended = ack.release || !ack.back.is_empty();
                 self.rests_until_ms = if ended { until } else { 0 };
                 ended
@@ -387,7 +401,7 @@ impl Cursor {
                 let again = if strict { Again::Refuse } else { Again::IfDone };
                 self.set_status(number, &ack.done, Status::Done, again)?;
                 let again = if exact && !strict { Again::Always } else { again };
-                self.discount_untried(number, ack);
+                self.discount_untried(number, ack, scene);
                 self.set_status(number, &ack.back, Status::Back(until), again)?;
                 if ack.release {
                     self.release(number, until);
@@ -432,7 +446,7 @@ impl Cursor {
         }
         if last.to > self.position {
             if scene.level >= FormatLevel::LOSSES {
-                self.count_passed_over(done, last.to.min(scene.start));
+                self.count_passed_over(done, last.to.min(scene.oldest(self.takes_compacted)));
             }
             // Its worker has the next record too.
             (self.position, self.deliveries) = (last.to, 1);

@@ -20,6 +20,9 @@ const FORM_DEAD_LETTERS: u8 = 3;
 /// The same, perhaps with no dead letters, and a commit after them.
 const FORM_COMMIT: u8 = 4;
 
+/// Precedes another form if the cursor's last worker reads compacted records.
+const FORM_COMPACTED: u8 = 5;
+
 /// A [`Summary`] with the end of a deleted lock's lease.
 const SUMMARY_FORM_LOCK: u8 = 2;
 
@@ -93,7 +96,8 @@ impl Cursor {
             (None, false) => FORM_STATES,
             (None, true) => FORM,
         };
-        let mut out = vec![form, u8::from(self.mode == Mode::Shared)];
+        let mut out = Vec::from_iter(self.takes_compacted.then_some(FORM_COMPACTED));
+        out.extend([form, u8::from(self.mode == Mode::Shared)]);
         let numbers = [
             self.position.0,
             self.next_claim,
@@ -151,6 +155,8 @@ impl Cursor {
     /// [`Malformed`] if it is damaged, or of a form that this build does not know.
     pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
         const RANGE: Malformed = Malformed("a number of a cursor beyond its range");
+        let takes_compacted = row.first() == Some(&FORM_COMPACTED);
+        let row = &row[usize::from(takes_compacted)..];
         let mut input = Input(row);
         let form = row.first().map_or(FORM, |form| (*form).clamp(FORM, FORM_COMMIT));
         input.version(form)?;
@@ -161,6 +167,7 @@ impl Cursor {
         };
         let short = |number: u64| u32::try_from(number).map_err(|_| RANGE);
         let mut this = Self::new(mode, Offset(input.varint()?), 0);
+        this.takes_compacted = takes_compacted;
         this.next_claim = input.varint()?;
         this.deliveries = short(input.varint()?)?;
         this.rests_until_ms = input.varint()?;

@@ -40,8 +40,13 @@ mod tests {
     #[test]
     fn no_late_copy_puts_the_state_back() {
         for mode in [Mode::Ordered, Mode::Shared] {
-            let scene =
-                Scene { start: Offset(0), end: Offset(20), now: 0, level: FormatLevel::HIGHEST };
+            let scene = Scene {
+                start: Offset(0),
+                end: Offset(20),
+                now: 0,
+                level: FormatLevel::HIGHEST,
+                rows_from: Offset(0),
+            };
             let mut cursor = Cursor::new(mode, Offset(0), 1);
             let ask = Ask {
                 attempt: [1; 16],
@@ -50,6 +55,7 @@ mod tests {
                 max_records: 20,
                 max_deliveries: None,
                 create: None,
+                compacted: false,
             };
             let claim = cursor.claim(&ask, scene).claim.unwrap();
             let ack = |from, to, state: &'static str| Ack {

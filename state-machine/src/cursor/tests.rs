@@ -124,7 +124,13 @@ fn one(at: u64) -> Span {
 
 /// For a log that ends at 10.
 fn scene(start: u64, now: u64) -> Scene {
-    Scene { start: Offset(start), end: Offset(10), now, level: FormatLevel::HIGHEST }
+    Scene {
+        start: Offset(start),
+        end: Offset(10),
+        now,
+        level: FormatLevel::HIGHEST,
+        rows_from: Offset(0),
+    }
 }
 
 fn ask(attempt: u8, most: u32) -> Ask {
@@ -135,6 +141,7 @@ fn ask(attempt: u8, most: u32) -> Ask {
         max_records: most,
         max_deliveries: None,
         create: None,
+        compacted: false,
     }
 }
 
@@ -150,7 +157,7 @@ proptest! {
         let mut history: Vec<(u64, Vec<u64>)> = Vec::new();
         for step in steps {
             let end = Offset(plain.records.len() as u64);
-            let scene = Scene { start: Offset(plain.start), end, now, level };
+            let scene = Scene { start: Offset(plain.start), end, now, level, rows_from: Offset(0) };
             match step {
                 Step::Append(n) => plain.records.extend((0..n).map(|_| At::Free)),
                 Step::Trim(start) => plain.start = plain.start.max(start.min(end.0)),

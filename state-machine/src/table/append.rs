@@ -215,7 +215,10 @@ pub(crate) fn check<V: View>(
     }
     if let Some((table, conditions)) = log.table.as_ref().zip(part.keys.as_ref())
         && (!conditions.is_empty() || !table.compacts())
-        && let Some(refused) = table.refuses_keys(part.log)
+        && let Some(refused) = match session.has(FormatLevel::SERVICE) {
+            true => table.refuses_lookups(part.log),
+            false => table.refuses_keys(part.log),
+        }
     {
         return Ok(Err(refused));
     }
@@ -242,6 +245,8 @@ pub(crate) fn check<V: View>(
         let row = store::head(session, (log.incarnation, table), key)?;
         let expected = *expected;
         let actual = row.as_ref().filter(|row| !row.deleted).map(|row| row.offset);
+        // The policy has deleted such a row, and a later step removes it.
+        let actual = actual.filter(|offset| *offset >= table.first_offset());
         let holds = match expected {
             Some(ANY_ROW) if session.has(FormatLevel::SAFEGUARDS) => actual.is_some(),
             _ => actual == expected,

@@ -39,6 +39,9 @@ const FORMAT_TABLE: u8 = 9;
 /// [`FORMAT_TABLE`], with what concerns expiry and compaction after the totals.
 const FORMAT_EXPIRING_TABLE: u8 = 12;
 
+/// [`FORMAT_EXPIRING_TABLE`] of a schedule.
+const FORMAT_SCHEDULE: u8 = 16;
+
 /// The index of record times, followed by a row of one of the other formats.
 const FORMAT_RECORD_TIMES: u8 = 10;
 
@@ -59,6 +62,16 @@ mod addition {
     pub const READ_LEVEL: u8 = 1;
     pub const RETENTION: u8 = 2;
     pub const ALL: u8 = READ_LEVEL | RETENTION;
+}
+
+fn table_format(table: &Table) -> u8 {
+    if table.limits.schedule {
+        FORMAT_SCHEDULE
+    } else if table.has_additions() {
+        FORMAT_EXPIRING_TABLE
+    } else {
+        FORMAT_TABLE
+    }
 }
 
 /// A log's row.
@@ -157,6 +170,16 @@ impl LogMeta {
         self.stored_bytes() + self.table.as_ref().map_or(0, |table| table.stored_bytes())
     }
 
+    /// See [`LogDescription::rows_from`].
+    pub(crate) fn rows_from(&self) -> Offset {
+        Table::rows_from(self.table.as_deref(), self.start_offset)
+    }
+
+    /// See [`LogDescription::is_compacted`].
+    pub(crate) fn is_compacted(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| table.is_compacted(self.start_offset))
+    }
+
     /// Number of readable records.
     #[must_use]
     pub fn records(&self) -> u64 {
@@ -193,7 +216,7 @@ impl LogMeta {
             record_times.encode_to(out);
         }
         if let Some(table) = &self.table {
-            out.push(if table.has_additions() { FORMAT_EXPIRING_TABLE } else { FORMAT_TABLE });
+            out.push(table_format(table));
             table.encode_to(out);
         }
         if self.mirroring != Mirroring::default() {
@@ -298,9 +321,13 @@ impl LogMeta {
             input.version(FORMAT_RECORD_TIMES)?;
             record_times = Some(RecordTimes::read(&mut input)?);
         }
-        if let Some(&(FORMAT_TABLE | FORMAT_EXPIRING_TABLE)) = input.0.first() {
-            let has_additions = input.u8()? == FORMAT_EXPIRING_TABLE;
-            table = Some(Box::new(Table::read(&mut input, has_additions)?));
+        if let Some(&(FORMAT_TABLE | FORMAT_EXPIRING_TABLE | FORMAT_SCHEDULE)) = input.0.first() {
+            let format = input.u8()?;
+            let found = Table::read(&mut input, format != FORMAT_TABLE)?;
+            if found.limits.schedule != (format == FORMAT_SCHEDULE) {
+                return Err(Malformed("a table whose form and limits disagree about a schedule"));
+            }
+            table = Some(Box::new(found));
         }
         if input.0.first() == Some(&FORMAT_MIRRORED) {
             input.version(FORMAT_MIRRORED)?;
@@ -410,6 +437,7 @@ impl LogMeta {
             expiry_off: self.aging.expiry_off,
             attributes_version: self.attributes_version,
             attributes: None,
+            partitions: 0,
             lineage: self.lineage.clone(),
         }
     }

@@ -4,6 +4,7 @@ mod contract;
 mod forks;
 mod layout;
 pub(crate) mod site;
+mod workers;
 
 use quorate_state_machine::{
     command::*,
@@ -66,6 +67,23 @@ fn keys_are_used_only_while_the_rows_are_the_fold_of_the_log() {
     site.ok(copies::append(None, None));
     assert_eq!(site.run(update()), Err(Refused::NoKeyAccess(name())));
     assert_eq!(site.served(), [3, 4, 5, 6]);
+}
+
+#[test]
+fn a_row_that_the_policy_has_deleted_meets_no_condition_although_it_is_still_stored() {
+    let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+    site.set_policy(Policy::CompactAndDelete { max_age_ms: None, max_bytes: None }, 1000);
+    site.produce(&[("a", Some("1"))]);
+    site.produce(&[("b", Some("1"))]);
+    let update = |key, offset| write(&[(key, Some("2"))], &[(key, offset)]);
+    assert_eq!(site.run(update("b", Some(1))), Err(Refused::NoKeyAccess(name())));
+    site.upgrade();
+    site.ok(trim(1));
+    let refused = site.run(update("a", Some(0)));
+    assert!(matches!(refused, Err(Refused::KeyMismatch { actual: None, .. })), "{refused:?}");
+    site.ok(update("a", None));
+    site.ok(update("b", Some(1)));
+    site.settle();
 }
 
 #[test]

@@ -123,9 +123,13 @@ impl Site {
     /// The offsets of the next `count` records that a consumer at `from` gets.
     pub fn fetch(&self, from: u64, count: usize) -> Vec<u64> {
         let log = self.log();
-        let rows = self.rows(Offset(from), log.start_offset, count);
-        let records = from.max(log.start_offset.0)..log.next_offset.0;
-        rows.iter().map(|row| row.offset.0).chain(records).take(count).collect()
+        let reader = self.group.state.reader().unwrap();
+        let page =
+            reader.compacted(&log, Offset(from)..log.start_offset, count, usize::MAX).unwrap();
+        let rows =
+            page.batches.iter().flat_map(|batch| batch.first_offset.0..batch.next_offset().0);
+        let records = from.max(page.next.0)..log.next_offset.0;
+        rows.chain(records).take(count).collect()
     }
 
     pub fn served(&self) -> Vec<u64> {

@@ -176,6 +176,7 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
                 batch: batch.clone(),
                 keys: None,
                 counting: None,
+                sole_partition: false,
             };
             Command::Append(logs.iter().map(part).collect())
         }

@@ -54,6 +54,7 @@ fn part(log: &str, records: u64) -> AppendPart {
         batch: Batch::validate(encode(records), None).expect("a valid batch"),
         keys: None,
         counting: None,
+        sole_partition: false,
     }
 }
 
@@ -186,6 +187,7 @@ fn items(steps: &[Step]) -> (Vec<ApplyItem>, Vec<Option<(u8, u64)>>) {
                     max_records: 4,
                     max_deliveries: (*worker > 0).then_some(2),
                     create: Some((mode(*cursor), Start::Oldest)),
+                    compacted: false,
                 },
             }),
             Step::Done { cursor, claim, to } => Command::Step {

@@ -36,6 +36,7 @@ fn append(value: &str, sequence: u64) -> Command {
         batch: Batch::validate(encode([record]), None).expect("a valid batch"),
         keys: None,
         counting: None,
+        sole_partition: false,
     }])
 }
 

@@ -97,6 +97,7 @@ impl Log {
             attributes_version: 0,
             lineage: Default::default(),
             attributes: None,
+            partitions: 0,
         }
     }
 }
@@ -247,7 +248,7 @@ impl Model {
         let (incarnation, epoch) = (log.incarnation, log.epoch);
         self.logs.remove(name);
         self.floor = self.floor.max(epoch.map_or(0, |e| e.0));
-        Ok(Accepted::Deleted(incarnation))
+        Ok(Accepted::Deleted(incarnation, None))
     }
 
     fn trim(

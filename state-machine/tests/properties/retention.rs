@@ -183,7 +183,7 @@ proptest! {
                         producer: None,
                         incarnation: None,
                         counting: None,
-                        batch, keys: None }])
+                        batch, keys: None, sole_partition: false }])
                 }
                 Step::Keep(retention) => {
                     if plain.retention != *retention {

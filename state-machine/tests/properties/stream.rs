@@ -342,6 +342,7 @@ impl Resolver {
             batch: self.batch(1),
             keys: None,
             counting: None,
+            sole_partition: false,
         }])
     }
 
@@ -374,6 +375,7 @@ impl Resolver {
             batch,
             keys: None,
             counting: None,
+            sole_partition: false,
         }
     }
 

@@ -2,22 +2,26 @@
 
 use std::ops::Range;
 
+use prost::Message;
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Quotas, Rule},
     batch::{RecordRef, encode},
     command::{
         AccessChange, Acknowledge, AppendPart, ClaimRecords, Command, CreateLog, CursorId,
-        DeleteCursor, DeleteLog, EndProducer, Fence, MarkDigest, RaiseLevel, Release, Retain,
-        SetCursor, SetReadLevel, SetRetention, TrimLog,
+        DeleteCursor, DeleteLog, EndProducer, ExpireRows, Fence, MarkDigest, RaiseLevel, Release,
+        Retain, SetCursor, SetReadLevel, SetRetention, TrimLog,
     },
     cursor::{Ack, Ask, CursorName, Hold, Mode, Span, Start},
     level::FormatLevel,
     retention::{OnFull, Retention},
+    table::Limits,
     types::{
         AccessRevision, Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence,
         WriterEpoch,
     },
 };
+
+use crate::prost_agreement::{Record, RecordBatch};
 
 /// One line.
 pub enum Step {
@@ -113,6 +117,7 @@ fn command(text: &str) -> Command {
                     max_records: option("n").map_or(2, |n| number(n) as u32),
                     max_deliveries: option("tries").map(|n| number(n) as u32),
                     create: (!words.contains(&"existing")).then_some((mode, Start::Oldest)),
+                    compacted: false,
                 },
             })
         }
@@ -146,9 +151,21 @@ fn command(text: &str) -> Command {
             if_absent: words.contains(&"absent"),
             read_level: option("level").and_then(read_level),
             retention: retention(&words),
-            table: None,
+            table: words
+                .contains(&"schedule")
+                .then(|| Limits { schedule: true, ..Limits::default() }),
             attributes: None,
         }),
+        "later" => {
+            let id = words[2].as_bytes().to_vec();
+            let ttl_ms = Some(number(words[3]));
+            let records =
+                vec![Record { key: Some(id.clone()), value: id, ttl_ms, ..Record::default() }];
+            let batch = Batch::validate(RecordBatch { records }.encode_to_vec().into(), None);
+            let batch = batch.expect("a script appends valid batches");
+            Command::Append(vec![AppendPart { batch, ..part(&words[1..]) }])
+        }
+        "expire" => ExpireRows { name: name() }.into(),
         "keep" => Command::SetRetention(SetRetention {
             name: name(),
             retention: retention(&words),
@@ -263,6 +280,7 @@ fn part(words: &[&str]) -> AppendPart {
         batch,
         keys: None,
         counting: None,
+        sole_partition: false,
     }
 }
 

@@ -36,6 +36,7 @@ pub fn part(log: &str, batch: Batch) -> AppendPart {
         batch,
         keys: None,
         counting: None,
+        sole_partition: false,
     }
 }
 

@@ -153,7 +153,7 @@ fn foreign_logs_are_neither_adopted_nor_deleted(Site { a, logs, .. }: &mut Site)
     assert_eq!(a.create("f", 2, &[]), Ok(()));
     assert_eq!((a.grow("f", 3), a.count("f", false)), (Err(PolicyViolation), Ok(2)));
     logs.delete("f/1");
-    logs.create("f/1", &Default::default());
+    logs.create_foreign("f/1");
     let foreign = logs.all("f").split_off("f/");
     assert!(a.produce("f", 1).is_err());
     assert_eq!(a.trim("f", 1, -1), Err(PolicyViolation));
@@ -166,7 +166,7 @@ fn records_of_an_earlier_topic_are_neither_adopted_nor_lost(Site { a, logs, .. }
     logs.delete("old");
     assert_eq!(a.create("old", 3, &[]), Err(PolicyViolation));
     assert_eq!(a.create("old", 2, &[]), Err(PolicyViolation));
-    logs.create("old", &Default::default());
+    logs.create_foreign("old");
     assert_eq!(a.grow("old", 3), Err(PolicyViolation));
     assert_eq!((a.grow("old", 2), a.produce("old", 1)), (Ok(()), Ok(0)));
     assert_eq!(logs.all("old")["old/2"].next_offset, 1);

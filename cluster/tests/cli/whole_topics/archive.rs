@@ -80,8 +80,13 @@ fn a_topic_is_restored_under_another_name_or_where_it_has_lost_partitions() {
     assert_eq!(site.next_offset("t/1"), 2);
 
     delete(&site, "t/2");
-    // The command line refuses this name, but an SDK does not.
-    block_on(async { site.client().create_log("t/2", false).await.expect("a plain log") });
+    // Nodes refuse to create a plain log of this name, so it gets its mark removed.
+    block_on(async {
+        let client = site.client();
+        let mark = [("kafka.partition_of".to_owned(), "id".to_owned())].into();
+        client.create_log_with_attributes("t/2", &Default::default(), &mark).await.expect("a log");
+        client.set_attributes("t/2", &Default::default(), None, None).await.expect("a plain log");
+    });
     fill(&site, "t/2");
     delete(&site, "t/1");
     let refusal = site.fails(&words(&by_name), 1);

@@ -65,8 +65,10 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::NotGivenUp { .. }
         | Refused::NoTable(_)
         | Refused::NoKeyAccess(_)
+        | Refused::Partitioned { .. }
         | Refused::TtlWithoutTable(_)
         | Refused::BadKey { .. }
+        | Refused::Schedule(_)
         | Refused::TooManyArchives { .. }
         | Refused::TooManyLinks { .. }
         | Refused::LastAdministrator
@@ -124,11 +126,21 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
             error.0.retry_after_ms = MIRROR_RETRY_MS;
         }
         Refused::KeyMismatch { key, actual, .. } => error = error.about_key(key, *actual),
+        Refused::LogFull { log, oldest_job, .. } => {
+            let reason = oldest_job.map_or(ErrorReason::FullLog, |_| ErrorReason::FullQueue);
+            error.0.set_reason(reason);
+            error.0.log = log.as_str().to_owned();
+        }
         Refused::TableFull { limit, max, .. } => error = error.limited_by(limit, *max),
         Refused::BadKey { key_bytes: Some(_), .. } => {
             error = error.limited_by("table_key_bytes", MAX_TABLE_KEY_BYTES as u64);
         }
         Refused::BadKey { key_bytes: None, .. } => error.0.set_reason(ErrorReason::MissingKey),
+        Refused::Partitioned { log, partitions } => {
+            error.0.log = log.as_str().to_owned();
+            error.0.partitions = *partitions;
+            error.0.set_reason(ErrorReason::Partitioned);
+        }
         Refused::LogNotFound(name) => error = error.with_missing_log(name.as_str()),
         Refused::NotAllowed { principal: Some(principal), action, log } => {
             error = error.with_missing_rule(principal, *action, log.as_deref());

@@ -248,6 +248,8 @@ pub(in crate::api) fn header(
         replicas: Vec::new(),
         rows_from: log.and_then(|log| log.table.as_ref()).map(|table| table.first_offset().0),
         sent_compressed: log.is_some_and(|log| log.table.is_some() && log.sent_compressed),
+        partitions: log.map_or(0, |log| log.partitions),
+        skips_compacted: false,
         drained: context.drained.until_ms().is_some(),
     }
 }

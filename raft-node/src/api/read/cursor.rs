@@ -1,13 +1,9 @@
-//! How far a read has got in its log: where it starts, and which batches go into the next message.
+//! How far a read has got in its log, and which batches go into the next message.
 
 use std::ops::Range;
 
-use quorate_proto::v1::{self as wire, ReadFrom, read_from::From};
-use quorate_state_machine::{
-    outcome::LogDescription,
-    read::StoredBatch,
-    types::{Offset, TimestampMs},
-};
+use quorate_proto::v1 as wire;
+use quorate_state_machine::{read::StoredBatch, types::Offset};
 
 use super::{MAX_ANSWER_BYTES, Packings, source::Source};
 use crate::{
@@ -15,7 +11,7 @@ use crate::{
         answers::{Allowance, Held},
         errors::ApiError,
     },
-    observe::{Metrics, metrics::Name},
+    observe::metrics::Name,
 };
 
 /// Plain bytes of batches in one message: large enough to stream at full rate, small enough to interleave
@@ -35,40 +31,6 @@ const _: () = assert!(
     "clients must be able to accept an answer"
 );
 
-/// Counts the records that were trimmed before a read asked for them.
-pub(super) fn count_missed(metrics: &Metrics, log: &LogDescription, from: Option<ReadFrom>) {
-    if let Some(From::Offset(offset)) = from.and_then(|from| from.from)
-        && offset < log.start_offset.0
-    {
-        metrics.add(Name::ReadMissed, (), log.start_offset.0 - offset);
-    }
-}
-
-/// The first offset of a read. An offset that was trimmed and one beyond the end are different
-/// errors. `None`: the source can't find the time that was asked for.
-pub(super) fn start_of(
-    log: &LogDescription,
-    from: Option<ReadFrom>,
-    default: Offset,
-    source: Source<'_>,
-) -> Result<Option<Offset>, ApiError> {
-    let (start, next) = (log.start_offset, log.next_offset);
-    let offset = match from.and_then(|f| f.from) {
-        None => default,
-        Some(From::Offset(offset)) => Offset(offset),
-        Some(From::Last(n)) => Offset(next.0.saturating_sub(n).max(start.0)),
-        Some(From::TimestampMs(at)) => return source.seek(TimestampMs(at)),
-        Some(From::RecordTimestampMs(at)) => return source.seek_record_time(at),
-    };
-    if offset < start {
-        return Err(ApiError::trimmed(log.name.as_str(), offset.0, start.0, next.0));
-    }
-    if offset > next {
-        return Err(ApiError::out_of_range(log.name.as_str(), offset.0, start.0, next.0));
-    }
-    Ok(Some(offset))
-}
-
 /// The memory of a message with these batches.
 pub(super) fn size_of_batches(batches: &[wire::StoredBatch]) -> usize {
     batches.iter().map(prost::Message::encoded_len).sum()
@@ -84,6 +46,8 @@ pub(super) struct Cursor {
     /// Counts plain bytes.
     pub bytes_left: u64,
     pub packings: Packings,
+    /// Below the log's start, it continues among the compacted records.
+    pub compacted: bool,
 }
 
 /// A limit of 0 means none.
@@ -96,12 +60,18 @@ impl Cursor {
         self.next >= self.end || self.records_left == 0 || self.bytes_left == 0
     }
 
+    /// Whether the next message has compacted records, in a log that begins at `start`. Such a message may have no
+    /// batches, and reports how far it has got.
+    pub(super) fn is_among_rows(&self, start: Offset) -> bool {
+        self.compacted && self.next < start
+    }
+
     /// Reads the batches of the next message; none at the end. `None`: the source does not have them.
     pub(super) fn step(
         &mut self,
         source: Source<'_>,
     ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
-        let visible = self.next..self.next_message().end;
+        let visible = self.visible(source);
         self.take(source)?.map(|batches| self.on_wire(batches, visible, source)).transpose()
     }
 
@@ -126,14 +96,41 @@ impl Cursor {
         &mut self,
         source: Source<'_>,
     ) -> Result<Option<Vec<wire::StoredBatch>>, ApiError> {
-        let visible = self.next..self.next_message().end;
+        let visible = self.visible(source);
         let batches = self.take(source)?.filter(|_| self.done());
         batches.map(|batches| self.on_wire(batches, visible, source)).transpose()
+    }
+
+    /// The offsets that the next message may show.
+    fn visible(&self, source: Source<'_>) -> Range<Offset> {
+        match self.is_among_rows(source.start_offset) {
+            true => self.next..self.end,
+            false => self.next..self.next_message().end,
+        }
+    }
+
+    fn take_rows(&mut self, source: Source<'_>) -> Result<Option<Vec<StoredBatch>>, ApiError> {
+        let offsets = self.next..self.end.min(source.start_offset);
+        let max_records = self.records_left.min(MESSAGE_RECORDS) as usize;
+        let max_bytes = self.next_message().bytes;
+        let Some(page) = source.compacted(offsets, max_records, max_bytes)? else {
+            return Ok(None);
+        };
+        assert!(page.next > self.next, "a page of rows advances the read");
+        for batch in &page.batches {
+            self.records_left = self.records_left.saturating_sub(batch.count.into());
+            self.bytes_left = self.bytes_left.saturating_sub(batch.body.plain_len() as u64);
+        }
+        self.next = page.next;
+        Ok(Some(page.batches))
     }
 
     fn take(&mut self, source: Source<'_>) -> Result<Option<Vec<StoredBatch>>, ApiError> {
         if self.done() {
             return Ok(Some(Vec::new()));
+        }
+        if self.is_among_rows(source.start_offset) {
+            return self.take_rows(source);
         }
         let Next { to, end, bytes } = self.next_message();
         let Some(batches) = source.batches(self.next, to, bytes)? else { return Ok(None) };
@@ -246,6 +243,7 @@ mod tests {
                 records_left,
                 bytes_left,
                 packings: Packings::NONE,
+                compacted: false,
             };
             let sent = cursor.step_over([0, 3, 6].map(batch).into());
             let shown: Vec<_> = sent.iter().map(|b| (b.visible_from, b.visible_to)).collect();

@@ -4,6 +4,8 @@
 //! - `elsewhere`: levels at a mirror, and bookmarks.
 //! - `leaderless`: how long a read waits for a leader.
 //! - `source`: where batches come from.
+//! - `partitions`: how many partitions a header reports.
+//! - `beginning`: where a read or a tail begins.
 //! - `cursor`: which batches go into the next message; `packings`: in which form.
 //! - `serve`, `many`, `tail`, `tail_many`: the RPCs; `outlet`: where a tail's messages go.
 //! - `quiet`: one proof for the tails of a group whose logs don't change.
@@ -12,6 +14,7 @@
 //! - `archive`: records before the local start offset.
 //! - `verbatim`: how their batches are sent without a copy.
 mod archive;
+mod beginning;
 mod consistency;
 mod cursor;
 mod elsewhere;
@@ -20,6 +23,7 @@ mod leaderless;
 mod many;
 mod outlet;
 mod packings;
+mod partitions;
 mod pieces;
 mod quiet;
 mod serve;
@@ -47,6 +51,7 @@ pub use self::archive::StoredArchive;
 pub(super) use self::pieces::in_pieces;
 pub use self::{
     archive::{Archive, ArchiveReads, Batches},
+    partitions::PartitionCounts,
     verbatim::Verbatim,
 };
 pub(super) use self::{
@@ -219,12 +224,13 @@ pub(super) async fn find<T>(
             (stricter(requested.level, level) != requested.level).then_some(level)
         };
         if let Some((shown, log)) = reader.cached_log(&requested, grant, &name)
+            && let Some(partitions) = context.partition_counts.known(&log)
             && incarnation.is_none_or(|incarnation| incarnation == log.shown().0)
             && !may_hide_loss
             && raised(&log).is_none()
             && let Some(shown) =
                 elsewhere::at_once((context, group), &requested, bookmark, (shown, &log))
-            && let Some(answer) = quick(&shown, &log)
+            && let Some(answer) = quick(&shown, &LogDescription { partitions, ..log })
         {
             return Ok(Found::Answer(answer));
         }
@@ -238,8 +244,9 @@ pub(super) async fn find<T>(
                 continue;
             }
         };
-        let log = expected(log, name, incarnation)
+        let mut log = expected(log, name, incarnation)
             .map_err(|error| error.decided_by(header(context, group, &view.provenance, None)))?;
+        log.partitions = context.partition_counts.read(&view.state, &log)?;
         if may_hide_loss {
             super::sites::check_never_forked(&view.state)?;
         }

@@ -2,7 +2,7 @@
 
 use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
 
-use quorate_proto::v1::{CallRead, ErrorKind, ReadRequest, ReadResponse};
+use quorate_proto::v1::{CallRead, ErrorKind, ReadHeader, ReadRequest, ReadResponse};
 use quorate_state_machine::{
     outcome::LogDescription,
     store::ReadView,
@@ -12,8 +12,9 @@ use tonic::Status;
 
 use super::{
     Answers, Found, LogQuery, Packings,
-    archive::{self, Start, start_in_archive},
-    cursor::{Cursor, count_missed, or_unlimited, size_of_batches, start_of},
+    archive::{self, Start},
+    beginning::Beginning,
+    cursor::{Cursor, or_unlimited, size_of_batches},
     find, header,
     source::{COMPLETE, Source},
 };
@@ -102,12 +103,16 @@ fn send(
                 return;
             }
             let source = Source::memory(&context, &replica, &log).with_state(&state, &log);
+            let is_among_rows = cursor.is_among_rows(log.start_offset);
             let batches = match futures::poll!(pin!(last_call.over())) {
                 Poll::Ready(()) => Err(ApiError::shutting_down()),
                 Poll::Pending => cursor.step_within(&allowance, source).await,
             };
             (message, held) = match batches.map(|batches| batches.expect(COMPLETE)) {
-                Ok((batches, held)) => (Ok(ReadResponse { batches, ..Default::default() }), held),
+                Ok((batches, held)) => {
+                    let filtered_to = is_among_rows.then_some(cursor.next.0);
+                    (Ok(ReadResponse { batches, filtered_to, ..Default::default() }), held)
+                }
                 Err(error) => (Err(error.into_status()), Held::default()),
             };
         }
@@ -185,20 +190,27 @@ async fn begin(
     let consistency = request.consistency.clone();
     let query = LogQuery { group, name, consistency, incarnation: request.incarnation };
     let replica = context.replicas.get(group)?;
+    let beginning = Beginning::of_read(request);
     // The first message and the cursor after it. `None`: the source lacks something.
     let first = |source: Source<'_>, shown: &Provenance, log: &LogDescription| {
-        let from = start_of(log, request.from, log.start_offset, source);
+        let from = beginning.offset(log, source);
         let refused = |error: ApiError| error.decided_by(header(context, group, shown, Some(log)));
         let Some(from) = from.map_err(refused)? else { return Ok(None) };
+        let Some(skips_compacted) = beginning.skips_compacted(log, from, source)? else {
+            return Ok(None);
+        };
         let mut cursor = cursor_of(request, log, from)?;
+        let is_among_rows = cursor.is_among_rows(log.start_offset);
         // Only a view can serve further messages.
         let batches =
             if source.has_state() { cursor.step(source) } else { cursor.last_step(source) };
         let Some(batches) = batches? else { return Ok(None) };
         // Made after the records were read, because it states the age as of now.
-        let header = Some(header(context, group, shown, Some(log)));
+        let header =
+            Some(ReadHeader { skips_compacted, ..header(context, group, shown, Some(log)) });
+        let filtered_to = is_among_rows.then_some(cursor.next.0);
         Ok::<_, ApiError>(Some((
-            ReadResponse { header, batches, ..ReadResponse::default() },
+            ReadResponse { header, batches, filtered_to, ..ReadResponse::default() },
             cursor,
         )))
     };
@@ -212,10 +224,10 @@ async fn begin(
         Found::View(view, log) => (view, log),
     };
     let source = Source::memory(context, &replica, &log).with_state(&view.state, &log);
-    if let Some(start) = start_in_archive(&log, request.from, source)? {
+    if let Some(start) = beginning.in_archive(&log, source)? {
         return Ok(Begun::Archived(Box::new(log), start));
     }
-    count_missed(&context.metrics, &log, request.from);
+    beginning.count_missed(&context.metrics, &log);
     let (first, cursor) = first(source, &view.provenance, &log)?.expect(COMPLETE);
     Ok(Begun::Local(first, (!cursor.done()).then(|| Rest { view, log, cursor })))
 }
@@ -242,5 +254,6 @@ pub(super) fn cursor_of(
         records_left: or_unlimited(request.max_records),
         bytes_left: or_unlimited(request.max_bytes),
         packings: Packings::of(&request.packings),
+        compacted: request.compacted,
     })
 }

@@ -1,14 +1,17 @@
 //! Where reads and tails get their batches: from memory if they are recent, otherwise from the state.
 
+use std::ops::Range;
+
 use quorate_state_machine::{
     limits::MAX_RECORD_BYTES,
     outcome::LogDescription,
-    read::{LogRange, StoredBatch},
+    read::{CompactedPage, LogRange, StoredBatch},
     store::ReadView,
     types::{Incarnation, Offset, TimestampMs},
     view::ViewError,
 };
 
+use super::table::check_is_complete;
 use crate::{
     api::{context::Context, errors::ApiError},
     observe::Metrics,
@@ -27,6 +30,7 @@ pub(super) struct Source<'a> {
     group: &'a GroupState,
     repair: &'a Repair,
     state: Option<(&'a ReadView, &'a LogDescription)>,
+    pub start_offset: Offset,
     pub metrics: &'a Metrics,
 }
 
@@ -39,6 +43,7 @@ impl<'a> Source<'a> {
             group,
             repair: &context.repair,
             state: None,
+            start_offset: log.start_offset,
             metrics: &context.metrics,
         }
     }
@@ -69,6 +74,33 @@ impl<'a> Source<'a> {
             state.offset_for_record_time_with(log, time_ms, by_batch, &read)
         })?;
         Ok(Some(found.unwrap_or(log.next_offset)))
+    }
+
+    /// Where the compacted records of this time or later begin.
+    pub(super) fn seek_compacted(&self, time: TimestampMs) -> Result<Option<Offset>, ApiError> {
+        let Some((state, log)) = self.state else { return Ok(None) };
+        Ok(Some(runtime::in_place(|| state.compacted_since(log, time))?))
+    }
+
+    /// Whether there is a compacted record from this offset on.
+    pub(super) fn has_compacted(&self, from: Offset) -> Result<Option<bool>, ApiError> {
+        let Some((state, log)) = self.state else { return Ok(None) };
+        Ok(Some(state.first_compacted(log, from)?.is_some()))
+    }
+
+    /// Compacted records with these offsets. The page is empty only if it reaches their end.
+    pub(super) fn compacted(
+        &self,
+        offsets: Range<Offset>,
+        max_records: usize,
+        max_bytes: usize,
+    ) -> Result<Option<CompactedPage>, ApiError> {
+        let Some((state, log)) = self.state else { return Ok(None) };
+        assert!(offsets.start >= log.rows_from(), "deleted rows are never skipped silently");
+        check_is_complete(log)?;
+        let page = runtime::in_place(|| state.compacted(log, offsets, max_records, max_bytes))?;
+        self.metrics.batches_read("disk", page.batches.len());
+        Ok(Some(page))
     }
 
     /// Searches by the batches' keys. If one is damaged, it searches by whole batches, which other

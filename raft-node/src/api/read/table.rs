@@ -13,7 +13,7 @@ use quorate_state_machine::{
     outcome::{LogDescription, Refused},
     planted,
     store::ReadView,
-    table::after_prefix,
+    table::{Row, Table, after_prefix},
     types::Offset,
 };
 use tonic::Status;
@@ -60,6 +60,11 @@ async fn view_of_table(
 ) -> Result<(ConsistentView, LogDescription), ApiError> {
     let (view, log) = view_of_log(context, query, deadline).await?;
     check_is_table(&log)?;
+    check_is_complete(&log)?;
+    Ok((view, log))
+}
+
+pub(super) fn check_is_complete(log: &LogDescription) -> Result<(), ApiError> {
     if log.table.as_ref().is_some_and(|table| table.incomplete) {
         let why = format!(
             "table {:?} is a copy that still lacks rows. Wait until its mirror or restore has caught up",
@@ -67,12 +72,15 @@ async fn view_of_table(
         );
         return Err(ApiError::of(ErrorKind::Unavailable, why));
     }
-    Ok((view, log))
+    Ok(())
 }
 
-/// Refuses a read by key unless the rows are the fold of the log.
-fn check_serves_keys(log: &LogDescription) -> Result<(), ApiError> {
-    match log.table.as_ref().and_then(|table| table.refuses_keys(log.name.as_str())) {
+/// Refuses a read by key if the table gives a reason.
+fn check_serves_keys(
+    log: &LogDescription,
+    refusal: fn(&Table, &str) -> Option<Refused>,
+) -> Result<(), ApiError> {
+    match log.table.as_ref().and_then(|table| refusal(table, log.name.as_str())) {
         None => Ok(()),
         Some(why @ Refused::RowsNotReady(_)) => {
             Err(ApiError::of(ErrorKind::Unavailable, why.to_string()))
@@ -95,11 +103,14 @@ pub(in crate::api) async fn get(
     let (consistency, incarnation) = (request.consistency.clone(), request.incarnation);
     let query = LogQuery { group, name, consistency, incarnation };
     let (view, log) = view_of_table(context, query, deadline).await?;
-    check_serves_keys(&log)?;
+    check_serves_keys(&log, Table::refuses_lookups)?;
+    // A policy has deleted the rows below this offset, and later steps remove them.
+    let first_offset = log.table.as_ref().map_or(Offset(0), |table| table.first_offset());
+    let exists = |row: &Row| !row.deleted && row.offset >= first_offset;
     let look_up = || {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for key in &request.keys {
-            let Some(row) = view.state.row(&log, key)?.filter(|row| !row.deleted) else { continue };
+            let Some(row) = view.state.row(&log, key)?.filter(exists) else { continue };
             let row = wire_row(row)?;
             bytes += row.encoded_len() + 4;
             if bytes > MAX_ANSWER_BYTES {
@@ -266,7 +277,7 @@ pub(in crate::api) async fn scan(
     let query = LogQuery { group, name, consistency, incarnation };
     let (view, log) = view_of_table(&context, query, deadline).await?;
     if request.from_offset.is_none() {
-        check_serves_keys(&log)?;
+        check_serves_keys(&log, Table::refuses_keys)?;
     }
     let replica = context.replicas.get(group)?;
     let allowance = Allowance::of(&context, &credentials);

@@ -1,6 +1,13 @@
 //! `Tail`: the records that a log has, then the new ones as they are applied.
 
-use std::{pin::pin, sync::Arc, time::Duration};
+use std::{
+    pin::pin,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use quorate_proto::v1::{
     self as wire, Consistency, ReadHeader, ReadResponse, TailRequest, read_from::From,
@@ -14,9 +21,10 @@ use tokio::sync::oneshot;
 
 use super::{
     Answers, LogQuery, Packings, any,
-    archive::{self, Archived, Opened, start_in_archive},
+    archive::{self, Archived, Opened},
+    beginning::{Beginning, first_local},
     check_running,
-    cursor::{Cursor, count_missed, size_of_batches, start_of},
+    cursor::{Cursor, size_of_batches},
     filter::Filter,
     header,
     outlet::{Outlet, Space},
@@ -88,6 +96,9 @@ pub(super) async fn start(
     if request.offsets_only && request.filter.is_some() {
         return Err(ApiError::invalid("a tail with `offsets_only` can't have a `filter`"));
     }
+    if request.compacted && request.filter.is_some() {
+        return Err(ApiError::invalid("a tail with `compacted` can't have a `filter`"));
+    }
     let filter = request.filter.as_ref().map(Filter::of).transpose()?;
     let (view, log) = view_of_log(&context, query, deadline).await?;
     if filter.is_some() {
@@ -95,18 +106,24 @@ pub(super) async fn start(
     }
     let replica = context.replicas.get(group)?;
     let source = Source::memory(&context, &replica, &log).with_state(&view.state, &log);
-    let Opened { view, log, from, archived } = match start_in_archive(&log, request.from, source)? {
+    let beginning = Beginning::of_tail(&request);
+    let mut skips_compacted = false;
+    let Opened { view, log, from, archived } = match beginning.in_archive(&log, source)? {
         Some(start) => {
             drop(view);
             let consistency = request.consistency.clone();
             Box::pin(archive::open(&context, group, log, start, consistency, deadline)).await?
         }
         None => {
-            count_missed(&context.metrics, &log, request.from);
+            beginning.count_missed(&context.metrics, &log);
             let header = || header(&context, group, &view.provenance, Some(&log));
-            let from = start_of(&log, request.from, log.next_offset, source)
+            let from = beginning
+                .offset(&log, source)
                 .map_err(|error| error.decided_by(header()))?
                 .expect(COMPLETE);
+            if filter.is_none() && !request.offsets_only {
+                skips_compacted = beginning.skips_compacted(&log, from, source)?.expect(COMPLETE);
+            }
             Opened { view, log, from, archived: Archived::default() }
         }
     };
@@ -135,6 +152,7 @@ pub(super) async fn start(
         consistency,
         interval,
         not_before_ms,
+        skips_compacted: AtomicBool::new(skips_compacted),
         filter,
         outlet,
         allowance,
@@ -164,9 +182,20 @@ struct Tail {
     interval: Duration,
     /// Earlier records are not sent. Timestamps never go back within a log.
     not_before_ms: u64,
+    /// For the first header, which resets it.
+    skips_compacted: AtomicBool,
     filter: Option<Filter>,
     outlet: Outlet,
     allowance: Allowance,
+}
+
+/// What one message covers.
+struct Records {
+    batches: Vec<wire::StoredBatch>,
+    /// Where the next message begins.
+    next: Offset,
+    /// See [`Cursor::is_among_rows`].
+    is_among_rows: bool,
 }
 
 /// What follows a part of a tail.
@@ -197,6 +226,7 @@ impl Tail {
                 Some(_) => Packings::NONE,
                 None => Packings::of(&self.request.packings),
             },
+            compacted: self.request.compacted,
         };
         // The first view satisfies the requested level, so its header can be sent.
         let mut header_due = true;
@@ -220,7 +250,9 @@ impl Tail {
                 Box::pin(self.stay_quiet(view, &log, following.since_head())).await?;
                 last_header = self.outlet.interval_start(self.interval);
                 None
-            } else if cursor.next < log.start_offset && !self.request.offsets_only {
+            } else if cursor.next < first_local(&log, cursor.compacted)
+                && !self.request.offsets_only
+            {
                 let part = (&mut archived, &mut cursor);
                 Some(Box::pin(self.catch_up(view, &log, part, header_due, last_header)).await?)
             } else {
@@ -376,10 +408,11 @@ impl Tail {
         let batches = batches.map_err(|error| error.decided_by(header.clone()))?;
         space.held = self.allowance.hold(size_of_batches(&batches));
         let header = header_due.then_some(header);
-        if !self.message(space, header, (batches, cursor.next), applied, log.incarnation).await? {
+        let records = Records { batches, next: cursor.next, is_among_rows: false };
+        if !self.message(space, header, records, applied, log.incarnation).await? {
             return Ok(Then::End);
         }
-        if cursor.next < log.start_offset {
+        if cursor.next < first_local(log, cursor.compacted) {
             let quiet = self.interval.saturating_sub(last_header.elapsed());
             tokio::select! {
                 biased;
@@ -403,14 +436,18 @@ impl Tail {
     ) -> Result<Option<Then>, ApiError> {
         while header_due || !cursor.done() {
             let source = Source::memory(&self.context, &self.replica, log);
+            let is_among_rows = cursor.is_among_rows(log.start_offset);
             let stepped = self.step(cursor, source.with_state(&view.state, log)).await?;
             let (batches, space) = stepped.expect(COMPLETE);
             // Made after its records were read.
-            let header =
-                header_due.then(|| header(&self.context, self.group, &view.provenance, Some(log)));
+            let header = header_due.then(|| ReadHeader {
+                skips_compacted: self.skips_compacted.swap(false, Ordering::Relaxed),
+                ..header(&self.context, self.group, &view.provenance, Some(log))
+            });
             header_due = false;
             let at = view.provenance.applied;
-            if !self.message(space, header, (batches, cursor.next), at, log.incarnation).await? {
+            let records = Records { batches, next: cursor.next, is_among_rows };
+            if !self.message(space, header, records, at, log.incarnation).await? {
                 return Ok(Some(Then::End));
             }
             // A reader that is far from the end still gets its headers in time.
@@ -474,7 +511,8 @@ impl Tail {
                 // The position is the head's: a batch is here before the group's applied point
                 // moves.
                 let log = following.incarnation();
-                if !self.message(space, None, (batches, cursor.next), head.at, log).await? {
+                let records = Records { batches, next: cursor.next, is_among_rows: false };
+                if !self.message(space, None, records, head.at, log).await? {
                     return Ok(Then::End);
                 }
             }
@@ -484,17 +522,17 @@ impl Tail {
         }
     }
 
-    /// Sends a message with the batches before the offset `next`. All are applied at `at`. `false`: the caller is gone.
+    /// Sends a message whose records are all applied at `at`. `false`: the caller is gone.
     async fn message(
         &self,
         space: Space,
         header: Option<ReadHeader>,
-        (mut batches, next): (Vec<wire::StoredBatch>, Offset),
+        Records { mut batches, next, is_among_rows }: Records,
         at: LogPoint,
         log: Incarnation,
     ) -> Result<bool, ApiError> {
         batches.retain(|batch| batch.timestamp_ms >= self.not_before_ms);
-        if header.is_none() && batches.is_empty() && !self.request.offsets_only {
+        if header.is_none() && batches.is_empty() && !is_among_rows && !self.request.offsets_only {
             return Ok(!self.outlet.is_closed());
         }
         // A header has its own position.
@@ -509,7 +547,10 @@ impl Tail {
                 (message.rows, message.filtered_to) = (filter.rows(&batches)?, Some(next.0))
             }
             None if self.request.offsets_only => message.filtered_to = Some(next.0),
-            None => message.batches = batches,
+            None => {
+                message.batches = batches;
+                message.filtered_to = is_among_rows.then_some(next.0);
+            }
         }
         Ok(self.outlet.send(space, Ok(message)).await)
     }

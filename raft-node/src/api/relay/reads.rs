@@ -92,7 +92,7 @@ pub(in crate::api) fn elsewhere(context: &Context, request: &impl LogRead) -> Op
 }
 
 /// Asks the group's replicas in turn.
-async fn ask<Q: LogRead>(
+pub(in crate::api) async fn ask<Q: LogRead>(
     errand: Errand<'_>,
     group: GroupId,
     message: &Q,

@@ -55,6 +55,7 @@ fn part(log: u64, bytes: usize) -> AppendPart {
         incarnation: None,
         keys: None,
         batch: Batch::validate(encode(records), None).unwrap(),
+        sole_partition: false,
     }
 }
 

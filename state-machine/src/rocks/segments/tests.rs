@@ -204,6 +204,7 @@ fn append(log: &str, seed: u64, bytes: usize) -> Command {
         batch: Batch::validate(batch, None).unwrap(),
         keys: None,
         counting: None,
+        sole_partition: false,
     }])
 }
 

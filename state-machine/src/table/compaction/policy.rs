@@ -75,7 +75,27 @@ impl Table {
         self.limits.cleanup.unwrap_or_default().first_offset
     }
 
-    /// Why the rows of this table, whose log has the name `log`, can't be used by key.
+    /// The same, but at most `start`, which is the start offset of a log that may be no table.
+    pub(crate) fn rows_from(this: Option<&Self>, start: Offset) -> Offset {
+        this.map_or(start, |table| table.first_offset().min(start))
+    }
+
+    /// Whether it is a topic's partition that may have rows below `start`.
+    pub(crate) fn is_compacted(&self, start: Offset) -> bool {
+        self.is_topic() && self.first_offset() < start && self.keys + self.deletions > 0
+    }
+
+    /// Why single keys can't be looked up. The caller ignores rows below [`Self::first_offset`].
+    #[must_use]
+    pub fn refuses_lookups(&self, log: &str) -> Option<Refused> {
+        if !self.compacts() {
+            return Some(Refused::NoKeyAccess(owned(log)));
+        }
+        let lacks_rows = self.compaction.as_ref().is_some_and(Compaction::lacks_rows);
+        lacks_rows.then(|| Refused::RowsNotReady(owned(log)))
+    }
+
+    /// Why ranges of keys can't be used. A cache begins with a scan, and would keep the rows that a policy deletes.
     #[must_use]
     pub fn refuses_keys(&self, log: &str) -> Option<Refused> {
         match self.deletes() {

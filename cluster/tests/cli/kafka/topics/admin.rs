@@ -214,6 +214,16 @@ impl Logs {
             .unwrap();
     }
 
+    /// Puts a plain log into a missing partition's place, which only a node of an earlier release would create.
+    pub fn create_foreign(&self, log: &str) {
+        let marks =
+            ["kafka.id", "kafka.partition_of"].map(|name| (name.to_owned(), "id".to_owned()));
+        self.create(log, &marks.into());
+        self.runtime
+            .block_on(self.client.set_attributes(log, &Attributes::new(), None, None))
+            .unwrap();
+    }
+
     /// Takes only the first step of a change, like a gateway that is killed after it.
     pub fn begin(&self, name: &str, more: &[(&str, &str)]) {
         let (mut attributes, _) = attributes_of(&self.all(name)[name]);

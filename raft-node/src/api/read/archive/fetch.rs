@@ -213,6 +213,7 @@ mod tests {
             attributes_version: 0,
             lineage: Default::default(),
             attributes: None,
+            partitions: 0,
         }
     }
 

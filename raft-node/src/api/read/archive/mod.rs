@@ -28,7 +28,7 @@ pub use self::fetch::{Archive, ArchiveReads, Batches};
 pub(super) use self::serve::read;
 #[cfg(feature = "archive")]
 pub use self::store::StoredArchive;
-use super::{LogQuery, cursor::Cursor, source::Source, view_of_log};
+use super::{LogQuery, beginning::first_local, cursor::Cursor, source::Source, view_of_log};
 use crate::{
     api::{
         access::Credentials,
@@ -148,6 +148,7 @@ impl Archived {
             }
             Some(Fetched { from, .. }) => from,
         };
+        let readable = readable.min(first_local(log, cursor.compacted));
         // Missing records are never skipped silently.
         context.metrics.add(Name::ReadMissed, (), readable.0 - cursor.next.0);
         Err(ApiError::trimmed(log.name.as_str(), cursor.next.0, readable.0, log.next_offset.0))

@@ -45,7 +45,8 @@ pub(in crate::api::read) async fn read(
         credentials: credentials.clone(),
         request: request.clone(),
         group,
-        cursor: cursor_of(request, &log, from)?,
+        // The archive also has the records that compaction has dropped.
+        cursor: Cursor { compacted: false, ..cursor_of(request, &log, from)? },
         archived,
     };
     let batches = read.step(&view, &log)?;
