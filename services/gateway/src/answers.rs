@@ -10,7 +10,8 @@ use quorate_kit::output::json_text;
 use serde::Serialize;
 
 use super::names::{
-    AGE_MS, BOOKMARK, END_OFFSET, INCARNATION, NEXT_OFFSET, POSITION, START_OFFSET,
+    AGE_MS, BOOKMARK, END_OFFSET, INCARNATION, NEXT_OFFSET, PARTITIONS, POSITION, SKIPS_COMPACTED,
+    START_OFFSET,
 };
 
 pub fn json(document: &impl Serialize) -> Response {
@@ -62,11 +63,22 @@ pub fn bookmark(answer: &mut Response, bookmark: Bookmark) {
 pub fn state(answer: &mut Response, header: &ReadHeader, age_ms: Option<u64>) {
     position(answer, &Position::from_bytes(header.position.clone()), header.incarnation);
     bookmark(answer, header.into());
+    omissions(answer, header.partitions, header.skips_compacted);
     let headers = answer.headers_mut();
     headers.insert(START_OFFSET, header.start_offset.into());
     headers.insert(END_OFFSET, header.next_offset.into());
     if let Some(age) = age_ms {
         headers.insert(AGE_MS, age.into());
+    }
+}
+
+/// Adds what an answer about one log leaves out of its topic. `partitions` is 0 if there are no others.
+pub fn omissions(answer: &mut Response, partitions: u32, skips_compacted: bool) {
+    if partitions > 0 {
+        answer.headers_mut().insert(PARTITIONS, partitions.into());
+    }
+    if skips_compacted {
+        answer.headers_mut().insert(SKIPS_COMPACTED, HeaderValue::from_static("true"));
     }
 }
 

@@ -8,7 +8,7 @@ use axum::{
     response::Response,
 };
 use quorate_client::{
-    Acknowledgement, AppendOptions, AppendPart, Client, ProducerId,
+    Acknowledgement, AppendOptions, AppendPart, Appended, Client, Error, ProducerId, Receipt,
     table::{Expect, Write},
 };
 use serde::Deserialize;
@@ -24,7 +24,9 @@ use super::{
     names::{IDEMPOTENCY_KEY, POSITION},
     operations::{Input, Operation},
     problem::Problem,
-    shape, upload,
+    shape,
+    table::partitions,
+    upload,
 };
 
 pub const OPERATIONS: &[Operation] =
@@ -55,6 +57,9 @@ struct Part<'a> {
     /// The log must be a table.
     #[serde(default)]
     table: bool,
+    /// The log's name means all partitions of a table.
+    #[serde(default)]
+    topic: bool,
     #[serde(default)]
     keys: Vec<KeyCondition>,
 }
@@ -97,6 +102,17 @@ struct Parsed {
     logs: Vec<String>,
     repeatable: bool,
     acks: Vec<Acknowledgement>,
+    /// It has nothing but one part, which means a whole topic.
+    is_single_topic: bool,
+}
+
+/// What a request has written.
+struct Committed {
+    /// For each part.
+    appended: Vec<Appended>,
+    receipt: Option<Receipt>,
+    /// The partitions that could not be searched.
+    unanswered: Vec<u32>,
 }
 
 /// # Errors
@@ -109,16 +125,15 @@ async fn append(Input { client, call, upload, .. }: Input<'_>) -> Result<Respons
     let content = Content::of(&HeaderMap::from_iter([(header::CONTENT_TYPE, json)]))?;
     let body = upload.read(content.limit()).await?;
     let parser = client.clone();
-    let Parsed { writes, logs, repeatable, acks } =
+    let Parsed { mut writes, logs, repeatable, acks, is_single_topic } =
         upload::blocking(move || parse(&parser, &body, &content, key)).await?;
-    let appended = match wants_receipt {
-        true => client
-            .write_and_acknowledge_with_receipt(writes, &acks)
-            .await
-            .map(|(a, r)| (a, Some(r))),
-        false => client.write_and_acknowledge(writes, &acks).await.map(|appended| (appended, None)),
+    let committed = if is_single_topic {
+        commit_in_topic(writes.remove(0), wants_receipt).await
+    } else {
+        commit(&client, writes, &acks, wants_receipt).await
     };
-    let (appended, receipt) = appended.map_err(|error| Problem::of_append(error, repeatable))?;
+    let Committed { appended, receipt, unanswered } =
+        committed.map_err(|error| Problem::of_append(error, repeatable))?;
     let parts = logs.iter().zip(&appended).map(|(log, part)| {
         json!({
             "log": log,
@@ -137,7 +152,34 @@ async fn append(Input { client, call, upload, .. }: Input<'_>) -> Result<Respons
     let mut answer = answers::json(&document);
     let position = HeaderValue::from_str(&appended[0].position.to_string());
     answer.headers_mut().insert(POSITION, position.expect("it is hexadecimal"));
+    partitions::unanswered(&mut answer, &unanswered);
     Ok(answer)
+}
+
+async fn commit(
+    client: &Client,
+    writes: Vec<Write>,
+    acks: &[Acknowledgement],
+    wants_receipt: bool,
+) -> Result<Committed, Error> {
+    if wants_receipt {
+        let (appended, receipt) = client.write_and_acknowledge_with_receipt(writes, acks).await?;
+        return Ok(Committed { appended, receipt: Some(receipt), unanswered: Vec::new() });
+    }
+    let appended = client.write_and_acknowledge(writes, acks).await?;
+    Ok(Committed { appended, receipt: None, unanswered: Vec::new() })
+}
+
+async fn commit_in_topic(write: Write, wants_receipt: bool) -> Result<Committed, Error> {
+    let done = match wants_receipt {
+        true => write.commit_with_receipt().await?,
+        false => write.commit_reported().await?,
+    };
+    Ok(Committed {
+        appended: vec![done.appended],
+        receipt: done.receipt,
+        unanswered: done.unanswered,
+    })
 }
 
 fn parse(
@@ -148,27 +190,36 @@ fn parse(
 ) -> Result<Parsed, Problem> {
     let Request { parts, acknowledgements } = body::parse(body, shape::PARTS, "an atomic append")?;
     let logs = parts.iter().map(|part| part.log.clone()).collect();
+    let is_single_topic = matches!(&parts[..], [part] if part.topic) && acknowledgements.is_empty();
     let repeatable = key.is_some()
         || parts.iter().all(|part| part.producer.is_some() || part.records().is_none());
     let write = |part: Part<'_>| -> Result<Write, Problem> {
+        let producer = producer(&part, key).map_err(Problem::invalid)?;
+        // Unlike a producer's sequence, a key is valid in every partition.
+        let topic_key = key.filter(|_| part.topic);
         let options = AppendOptions {
             expected_offset: part.expected_offset,
             writer_epoch: part.writer_epoch,
             incarnation: part.incarnation.map(|incarnation| incarnation.0),
-            producer: producer(&part, key).map_err(Problem::invalid)?,
+            producer: producer.filter(|_| topic_key.is_none()),
         };
         if part.records.is_none() && part.keys.is_empty() {
             return Err(Problem::invalid("it needs records, or conditions in keys"));
         }
-        let mut write = client.table(&part.log).write();
+        let table = client.table(&part.log);
+        let mut write = match topic_key {
+            Some(_) => table.look_up_partitions().write(),
+            None if part.topic => table.write(),
+            None => table.partition(0).write(),
+        };
         if let Some(records) = part.records() {
             let batch = content.batch(body.slice_ref(records.as_bytes()))?;
-            if !part.table && part.keys.is_empty() {
+            if !part.table && !part.topic && part.keys.is_empty() {
                 return Ok(AppendPart { log: part.log, batch, options }.into());
             }
             write = write.batch(batch);
         }
-        let write = write.options(options);
+        let write = topic_key.into_iter().fold(write.options(options), Write::idempotency_key);
         part.keys.into_iter().try_fold(write, |write, KeyCondition { key, key_base64, offset }| {
             let expect = match offset {
                 Some(Version::Offset(offset)) => Expect::Offset(offset),
@@ -183,7 +234,7 @@ fn parse(
         .map(|(number, part)| write(part).map_err(|problem| problem.at(&format!("part {number}"))));
     let writes = writes.collect::<Result<_, _>>()?;
     let acks = acknowledgements.into_iter().map(Ack::with_append).collect::<Result<_, _>>()?;
-    Ok(Parsed { writes, logs, repeatable, acks })
+    Ok(Parsed { writes, logs, repeatable, acks, is_single_topic })
 }
 
 fn producer(part: &Part<'_>, key: Option<ProducerId>) -> Result<Option<(ProducerId, u64)>, String> {

@@ -8,6 +8,7 @@ use axum::{
     extract::Query,
     http::{HeaderMap, HeaderValue, Uri, header},
 };
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use percent_encoding::percent_decode_str;
 use quorate_client::{Bookmark, Consistency, ErrorKind, Position};
 use quorate_kit::output::{moment, units};
@@ -20,7 +21,7 @@ use super::{
 };
 
 /// The parameters that are durations.
-const DURATIONS: [&str; 4] = ["max_staleness", "state_interval", "ttl", "wait"];
+const DURATIONS: [&str; 5] = ["after", "max_staleness", "state_interval", "ttl", "wait"];
 
 /// What a request asks for, besides its body.
 pub struct Call {
@@ -91,6 +92,9 @@ impl Call {
         let notes = self.query.iter().filter_map(|(name, text)| {
             let warning = match name.as_str() {
                 "since" => since_warning(text),
+                "at" => number(text).ok().filter(|ms| *ms < PLAUSIBLE_FROM_MS).map(|ms: u64| {
+                    format!("{ms} is read as milliseconds since 1970, so the record is due")
+                }),
                 name if DURATIONS.contains(&name) => quorate_units::duration::warning(text),
                 _ => None,
             };
@@ -167,6 +171,14 @@ impl Call {
         self.header(INCARNATION, number)
     }
 
+    /// Whether the request asks for the records that compaction has kept.
+    ///
+    /// # Errors
+    /// The parameter is neither `true` nor `false`.
+    pub fn compacted(&self) -> Result<bool, Problem> {
+        Ok(self.query("compacted", bool::from_str)?.unwrap_or_default())
+    }
+
     /// The point in the log that the answer must include, if the request names one.
     ///
     /// # Errors
@@ -217,6 +229,16 @@ pub fn positive(text: &str) -> Result<u64, &'static str> {
         0 => Err("it must be at least 1"),
         number => Ok(number),
     }
+}
+
+/// The `next_page` of a list that continues at this key.
+pub fn page_of_key(key: &[u8]) -> String {
+    URL_SAFE_NO_PAD.encode(key)
+}
+
+/// The reverse of [`page_of_key`].
+pub fn key_of_page(text: &str) -> Result<Bytes, &'static str> {
+    URL_SAFE_NO_PAD.decode(text).map(Bytes::from).map_err(|_| "it is not a next_page of this path")
 }
 
 /// The strictest level for no time, the loosest for `any`.

@@ -11,6 +11,7 @@ use quorate_client::{
     Handed, Missed, OnTrimmed, ProducerId, ReadBatch, TailEvent,
 };
 use quorate_kit::output::units;
+use quorate_proto::v1 as wire;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json, value::RawValue};
 use tokio::time::{self, Instant};
@@ -47,6 +48,9 @@ pub struct Request {
     pub wait_ms: u64,
     pub create: Option<Create>,
     pub dead_letter: Option<DeadLetters>,
+    /// An ordered cursor also delivers the records that compaction has kept.
+    #[serde(default)]
+    pub compacted: bool,
 }
 
 #[derive(Clone, Copy, Default, Deserialize)]
@@ -79,6 +83,23 @@ impl DeadLetters {
 }
 
 impl Request {
+    /// Claims once, without reading the records.
+    pub async fn send(
+        &self,
+        client: &Client,
+        log: &str,
+        cursor: &str,
+        options: &ClaimOptions,
+    ) -> quorate_client::Result<(Claimed, ClaimNotes)> {
+        if self.compacted {
+            return client.claim_compacted(log, cursor, options).await;
+        }
+        // A limit tells the cluster that the log and its dead letters must stay in one group.
+        let in_group = self.dead_letter.as_ref().filter(|dead| !dead.any_group);
+        let attempts = in_group.map_or(0, |dead| dead.attempts);
+        client.claim_with_notes(log, cursor, options, attempts).await
+    }
+
     pub fn options(&self) -> Result<ClaimOptions, Problem> {
         let attempts = self.dead_letter.as_ref().map(|dead| dead.attempts.into());
         let records = self.max_records.map(u64::from);
@@ -94,6 +115,9 @@ impl Request {
                 "wait_ms is over the limit of {}",
                 MAX_WAIT.as_millis()
             )));
+        }
+        if self.compacted && self.dead_letter.as_ref().is_some_and(|dead| !dead.any_group) {
+            return Err(Problem::invalid("with compacted, dead_letter needs any_group"));
         }
         let default = ClaimOptions::default();
         // An attempt has the form of a producer's id.
@@ -118,6 +142,8 @@ pub struct Found {
     dead_letters: Vec<DeadLetter>,
     /// Records of an ordered cursor that were trimmed after they were claimed.
     trimmed: Option<Missed>,
+    /// The offset of the first record that was read.
+    first_offset: Option<u64>,
 }
 
 /// Claims records and reads them, or waits for some.
@@ -134,12 +160,9 @@ async fn claim(
     if let Some(dead) = &request.dead_letter {
         dead.check(client, call).await?;
     }
-    // A limit tells the cluster that the log and its dead letters must stay in one group.
-    let in_group = request.dead_letter.as_ref().filter(|dead| !dead.any_group);
-    let attempts = in_group.map_or(0, |dead| dead.attempts);
     let mut waited_at = None;
     loop {
-        let (claimed, notes) = client.claim_with_notes(log, cursor, &options, attempts).await?;
+        let (claimed, notes) = request.send(client, log, cursor, &options).await?;
         // A cursor that is deleted during the wait must not come back.
         options.create = None;
         let found = fetch(client, log, cursor, &request, &claimed).await?;
@@ -208,6 +231,7 @@ pub async fn fetch(
         while from < end && found.bytes < MAX_BYTES {
             let read = client.read(log).from_offset(from).max_records(page.min(end - from));
             let read = read.max_bytes(MAX_BYTES - found.bytes).incarnation(claimed.incarnation);
+            let read = if request.compacted { read.compacted() } else { read };
             match read.consistency(at_least(claimed)).open().await {
                 Ok(mut reader) => {
                     while let Some(batch) = reader.next_batch().await? {
@@ -249,8 +273,11 @@ impl Found {
         (ack, handed): (&Acknowledgement, &Handed),
         batch: &ReadBatch,
     ) -> Result<(), Problem> {
-        // An ordered cursor counts only for its first record.
-        let counts = |offset| handed.to_offset.is_some() || offset == handed.from_offset;
+        // An ordered cursor counts only for its first record, which may come after a compacted gap.
+        let first = *self.first_offset.get_or_insert(batch.offsets().start);
+        let may_skip = request.compacted && self.trimmed.is_none();
+        let counted = if may_skip { first } else { handed.from_offset };
+        let counts = |offset| handed.to_offset.is_some() || offset == counted;
         let deliveries = |offset| if counts(offset) { handed.deliveries } else { 1 };
         let dead =
             |offset| request.dead_letter.as_ref().filter(|dead| deliveries(offset) > dead.attempts);
@@ -296,7 +323,9 @@ fn dead_letter(letter: &DeadLetter) -> Value {
 }
 
 fn answer(options: &ClaimOptions, claimed: &Claimed, notes: ClaimNotes, found: &Found) -> Response {
-    answers::json(&document(options, claimed, notes, found))
+    let mut answer = answers::json(&document(options, claimed, notes, found));
+    answers::omissions(&mut answer, notes.partitions, notes.skips_compacted);
+    answer
 }
 
 /// A claim with its records.
@@ -367,13 +396,15 @@ async fn move_dead_letter(
     if log == call.log {
         return Err(Problem::invalid("a record can't be moved to the log that it comes from"));
     }
-    let read = client.read(&call.log).from_offset(offset).max_records(1);
+    let read = client.read(&call.log).from_offset(offset).max_records(1).compacted();
     let read =
         incarnation.into_iter().fold(read, |read, incarnation| read.incarnation(incarnation.0));
     let mut reader = read.consistency(Consistency::linearizable()).open().await?;
-    let batch = reader.next_batch().await?;
-    let batch = batch
-        .ok_or_else(|| Problem::invalid(format!("there is no record at offset {offset} yet")))?;
+    let batch = reader.next_batch().await?.filter(|batch| batch.offsets().contains(&offset));
+    let batch = batch.ok_or_else(|| match offset < reader.header().next_offset {
+        true => Problem::of(wire::ErrorKind::Trimmed, format!("record {offset} was compacted")),
+        false => Problem::invalid(format!("there is no record at offset {offset} yet")),
+    })?;
     let letter = DeadLetter { offset, log, attempts, error };
     let claim = renewal(&call.log, &call.cursor, claim, reader.header().incarnation);
     match any_group {

@@ -28,6 +28,8 @@ pub const JSON_BODY: Limit =
 pub const ONE_RECORD: Limit =
     Limit { max_bytes: MAX_RECORD_BYTES, exceeded: ("MAX_RECORD_BYTES", MAX_RECORD_BYTES) };
 
+const NO_RECORD: &str = "there is no record in the body";
+
 const FORMS: &str = "text/plain (each line is a record), application/json or application/x-ndjson \
                      (records in JSON), or application/octet-stream (the body is one record)";
 
@@ -124,13 +126,38 @@ impl Content {
     /// What is wrong with the body, and where.
     pub fn batch(&self, body: Bytes) -> Result<Batch, Problem> {
         let mut batch = BatchBuilder::new();
+        self.each(body, |record| record.push_to(&mut batch).map_err(|error| refused(&error)))?;
+        if batch.is_empty() {
+            return Err(Problem::invalid(NO_RECORD));
+        }
+        batch.build().map_err(|error| refused(&error))
+    }
+
+    /// The record of a body that must have exactly one.
+    ///
+    /// # Errors
+    /// What is wrong with the body, and where.
+    pub fn record(&self, body: Bytes) -> Result<InputRecord, Problem> {
+        let mut only = None;
+        self.each(body, |record| match only.replace(record) {
+            Some(_) => Err(Problem::invalid("this request takes only one record")),
+            None => Ok(()),
+        })?;
+        only.ok_or_else(|| Problem::invalid(NO_RECORD))
+    }
+
+    fn each(
+        &self,
+        body: Bytes,
+        mut take: impl FnMut(InputRecord) -> Result<(), Problem>,
+    ) -> Result<(), Problem> {
         let mut push = |location: Location, record: Result<InputRecord, JsonError>| {
             let record = record.map_err(|error| malformed(&error, location))?;
-            record.push_to(&mut batch).map_err(|error| refused(&error, &format!("{location}: ")))
+            take(record).map_err(|problem| problem.at(&location.to_string()))
         };
         match &self.kind {
             Kind::Raw if body.is_empty() => {}
-            Kind::Raw => batch.push(Record::new(body)).map_err(|error| refused(&error, ""))?,
+            Kind::Raw => take(Record::new(body).into())?,
             Kind::Text => {
                 for (location, line) in lines(&self.text(&body)?) {
                     push(location, Ok(Record::new(Bytes::copy_from_slice(line)).into()))?;
@@ -162,10 +189,7 @@ impl Content {
                 }
             }
         }
-        if batch.is_empty() {
-            return Err(Problem::invalid("there is no record in the body"));
-        }
-        batch.build().map_err(|error| refused(&error, ""))
+        Ok(())
     }
 
     /// The body as text, without a byte order mark.
@@ -211,9 +235,9 @@ fn values(
     }
 }
 
-/// A record or a batch that is over a limit. `at` is put before the message.
-pub fn refused(error: &quorate_client::Error, at: &str) -> Problem {
-    let message = format!("{at}{}", error.message());
+/// A record or a batch that is over a limit.
+pub fn refused(error: &quorate_client::Error) -> Problem {
+    let message = error.message();
     match error.limit() {
         Some((name, value)) => Problem::too_large(message, name, value as usize),
         None => Problem::invalid(message),

@@ -1,18 +1,20 @@
-//! `/v1/logs/NAME/cursors`: the cursors themselves, and acknowledgements.
+//! `/v1/cursors` and `/v1/logs/NAME/cursors`: the cursors themselves, and acknowledgements.
 
 use std::time::Duration;
 
 use axum::{http::StatusCode, response::Response};
-use quorate_client::{Acknowledgement, CursorHold, CursorMode};
+use quorate_client::{
+    Acknowledgement, Consistency, CursorHold, CursorMode, CursorQuery, ListedCursor,
+};
 use quorate_kit::views::cursor::{document, find, removed_limits};
 use quorate_proto::v1::ErrorKind;
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     answers,
     body::{self, CursorTarget, Incarnation, Mode, Span},
-    call::Call,
+    call::{Call, number},
     json,
     operations::{Input, Operation},
     problem::Problem,
@@ -21,6 +23,14 @@ use super::{
 const CURSOR: &str = "/v1/logs/{name}/cursors/{cursor}";
 
 pub const OPERATIONS: &[Operation] = &[
+    Operation::new("GET", "/v1/cursors", |i| Box::pin(list_all(i))).query(&[
+        "log_prefix",
+        "topic",
+        "cursor_prefix",
+        "cursor",
+        "limit",
+        "page",
+    ]),
     Operation::new("GET", "/v1/logs/{name}/cursors", |i| Box::pin(list(i))),
     Operation::new("GET", CURSOR, |i| Box::pin(show(i))),
     Operation::new("PUT", CURSOR, |i| Box::pin(put(i))),
@@ -30,17 +40,57 @@ pub const OPERATIONS: &[Operation] = &[
     }),
 ];
 
+/// Lists a page of the cursors of many logs.
+///
+/// # Errors
+/// The request is malformed, or the cluster refuses it.
+async fn list_all(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
+    let text = |name| call.query(name, str::parse::<String>);
+    let query = CursorQuery::default().page_size(call.query("limit", number)?.unwrap_or(0));
+    let query = match (text("log_prefix")?, text("topic")?) {
+        (Some(_), Some(_)) => return Err(Problem::invalid("give either log_prefix or topic")),
+        (None, Some(topic)) => query.topic(&topic),
+        (prefix, None) => query.log_prefix(&prefix.unwrap_or_default()),
+    };
+    let query = match (text("cursor_prefix")?, text("cursor")?) {
+        (Some(_), Some(_)) => return Err(Problem::invalid("give either cursor_prefix or cursor")),
+        (None, Some(cursor)) => query.cursor(&cursor),
+        (prefix, None) => query.cursor_prefix(&prefix.unwrap_or_default()),
+    };
+    let page = client.list_cursors(&query, text("page")?.as_deref()).await?;
+    let show = |listed: &ListedCursor| {
+        let mut shown = document(listed.cursor.as_ref()?);
+        shown["log"] = listed.log.as_str().into();
+        Some(shown)
+    };
+    let cursors: Value = page.cursors.iter().filter_map(show).collect();
+    Ok(answers::json(&json!({ "cursors": cursors, "next_page": page.next_page })))
+}
+
 /// # Errors
 /// The cluster refuses it.
 async fn list(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
-    let cursors = client.cursors(&call.log).await?;
-    Ok(answers::json(&json!({ "cursors": cursors.iter().map(document).collect::<Vec<_>>() })))
+    let newest = Consistency::linearizable();
+    let (cursors, header) = client.cursors_and_header(&call.log, None, &newest).await?;
+    let cursors: Value = cursors.iter().map(document).collect();
+    let mut answer = answers::json(&json!({ "cursors": cursors }));
+    answers::omissions(&mut answer, header.partitions, false);
+    Ok(answer)
 }
 
 /// # Errors
 /// The cluster refuses it.
 async fn show(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
-    Ok(answers::json(&document(&client.cursor(&call.log, &call.cursor).await?)))
+    let newest = Consistency::linearizable();
+    let (cursors, header) =
+        client.cursors_and_header(&call.log, Some(&call.cursor), &newest).await?;
+    let mut answer = answers::json(&document(cursors.first().ok_or_else(|| not_found(call))?));
+    answers::omissions(&mut answer, header.partitions, false);
+    Ok(answer)
+}
+
+fn not_found(Call { log, cursor, .. }: &Call) -> Problem {
+    Problem::of(ErrorKind::CursorNotFound, format!("log {log:?} has no cursor {cursor:?}"))
 }
 
 /// What is left out stays as it is.
@@ -83,13 +133,9 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
 /// # Errors
 /// There is no such cursor, or the cluster refuses it.
 async fn delete(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
-    let Call { log, cursor, .. } = call;
-    match client.delete_cursor(log, cursor).await? {
+    match client.delete_cursor(&call.log, &call.cursor).await? {
         true => Ok(answers::no_content()),
-        false => Err(Problem::of(
-            ErrorKind::CursorNotFound,
-            format!("log {log:?} has no cursor {cursor:?}"),
-        )),
+        false => Err(not_found(call)),
     }
 }
 

@@ -16,8 +16,10 @@ use super::problem::Problem;
 /// A record of an answer.
 #[derive(Serialize)]
 struct View<'a> {
-    offset: u64,
-    timestamp_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    offset: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    timestamp_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     record_timestamp_ms: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -94,6 +96,18 @@ pub fn row_key(row: &Row) -> String {
     text((row.offset, row.timestamp_ms), Some(&row.key), None, &[], &row.details())
 }
 
+/// Adds the field `partition` to the JSON of a record or a row.
+pub fn in_partition(partition: u32, record: &str) -> String {
+    let fields = record.strip_prefix('{').expect("a record is an object");
+    format!("{{\"partition\":{partition},{fields}")
+}
+
+/// A record that has no offset yet.
+pub fn contents(record: &Record, details: &RecordDetails) -> serde_json::Value {
+    let view = view(record.key.as_deref(), Some(&record.value), &record.headers, details);
+    serde_json::to_value(view).expect("its fields are text and numbers")
+}
+
 fn text(
     (offset, timestamp_ms): (u64, u64),
     key: Option<&[u8]>,
@@ -101,6 +115,16 @@ fn text(
     headers: &[(String, Bytes)],
     details: &RecordDetails,
 ) -> String {
+    let view = view(key, value, headers, details);
+    json_text(&View { offset: Some(offset), timestamp_ms: Some(timestamp_ms), ..view }, false)
+}
+
+fn view<'a>(
+    key: Option<&'a [u8]>,
+    value: Option<&'a [u8]>,
+    headers: &'a [(String, Bytes)],
+    details: &RecordDetails,
+) -> View<'a> {
     let (key, key_base64) = key.map(shown).unwrap_or_default();
     let (value, value_base64) = value.filter(|_| !details.deleted).map(shown).unwrap_or_default();
     let headers = headers.iter().enumerate().map(|(at, (name, value))| {
@@ -112,9 +136,9 @@ fn text(
             null_value: details.null_headers.binary_search(&at).is_ok(),
         }
     });
-    let view = View {
-        offset,
-        timestamp_ms,
+    View {
+        offset: None,
+        timestamp_ms: None,
         record_timestamp_ms: details.timestamp_ms,
         ttl_ms: details.ttl_ms,
         key,
@@ -124,8 +148,7 @@ fn text(
         deleted: details.deleted,
         null_value: details.null_value,
         headers: headers.collect(),
-    };
-    json_text(&view, false)
+    }
 }
 
 /// The key that a request names in one of these fields.

@@ -11,7 +11,9 @@
 //! | `shape` | the limits on JSON, which are checked before decoding |
 //! | `append`, `atomic`, `read`, `tail`, `logs`, `cursors`, `claims` | the operations, each with its route |
 //! | `table` | the operations on the rows of tables |
-//! | `topics` | listing, describing and changing topics |
+//! | `topics` | listing, describing and changing topics; moving their cursors |
+//! | `topic_records`, `topic_read`, `topic_claims` | appending to, reading and consuming all partitions of a topic |
+//! | `schedule` | records that are appended later |
 //! | `health` | checks for load balancers |
 //! | `console/` | the page at `/` |
 //! | `answers`, `problem` | what answers and refusals have in common |
@@ -39,11 +41,13 @@ mod operations;
 mod origins;
 mod problem;
 mod read;
+mod schedule;
 mod server;
 mod shape;
 mod table;
 mod tail;
 mod topic_claims;
+mod topic_read;
 mod topic_records;
 mod topics;
 mod upload;
@@ -98,10 +102,13 @@ const OPERATIONS: &[&[Operation]] = &[
     atomic::OPERATIONS,
     cursors::OPERATIONS,
     claims::OPERATIONS,
+    schedule::OPERATIONS,
+    topic_read::OPERATIONS,
     topic_records::OPERATIONS,
     topic_claims::OPERATIONS,
     table::row::OPERATIONS,
     table::rows::OPERATIONS,
+    table::topic_rows::OPERATIONS,
     table::prefix::OPERATIONS,
     table::changes::OPERATIONS,
 ];

@@ -36,11 +36,15 @@ pub const NEXT_OFFSET: &str = "quorate-next-offset";
 pub const END_OFFSET: &str = "quorate-end-offset";
 /// The number of partitions that could not be searched for a key, and may have a newer row.
 pub const UNANSWERED: &str = "quorate-unanswered-partitions";
+/// The log is partition 0 of a topic with this many partitions, and the answer covers none of the others.
+pub const PARTITIONS: &str = "quorate-partitions";
+/// The answer leaves out records of a topic that compaction has kept.
+pub const SKIPS_COMPACTED: &str = "quorate-skips-compacted";
 /// What the gateway has assumed about a parameter, such as its unit.
 pub const NOTE: &str = "x-quorate-note";
 
 /// What web pages of allowed origins may see of an answer.
-pub const OF_ANSWERS: [&str; 11] = [
+pub const OF_ANSWERS: [&str; 13] = [
     POSITION,
     INCARNATION,
     BOOKMARK,
@@ -49,6 +53,8 @@ pub const OF_ANSWERS: [&str; 11] = [
     NEXT_OFFSET,
     END_OFFSET,
     UNANSWERED,
+    PARTITIONS,
+    SKIPS_COMPACTED,
     NOTE,
     "retry-after",
     "etag",

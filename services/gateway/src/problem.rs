@@ -5,10 +5,13 @@ use axum::{
     http::{HeaderValue, StatusCode, header},
     response::Response,
 };
-use quorate_client::{Effect, Error, ErrorKind};
+use quorate_client::{Effect, Error, ErrorKind, ErrorReason};
 use quorate_kit::{detail::Detail, exit::Exit, output::json_text, sdk};
 use quorate_proto::{refusals::Refusal, v1 as wire};
 use serde::Serialize;
+
+/// The advice about a partition that is lost.
+pub const OTHERS_WORK: &str = "the other partitions still work";
 
 /// Why a request was refused, and what the caller can do.
 #[derive(Clone, Debug)]
@@ -33,13 +36,23 @@ struct Document<'a> {
     /// How often the request was sent to the cluster, at least. After a single attempt, a producer that the
     /// log does not know is sure that this append has no effect.
     attempts: usize,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reason: Option<&'static str>,
     #[serde(flatten)]
     more: Detail,
 }
 
 impl From<Error> for Problem {
     fn from(error: Error) -> Self {
-        let advice = advice(error.kind()).map(str::to_owned);
+        // The advice for logs doesn't fit topics: a log that is created by hand is no partition.
+        let advice = match error.reason() {
+            Some(ErrorReason::UnknownTopic) => {
+                Some("create the topic with PUT /v1/topics/NAME, or check its name")
+            }
+            Some(ErrorReason::LostPartition) => Some(OTHERS_WORK),
+            _ => advice(error.kind()),
+        };
+        let advice = advice.map(str::to_owned);
         Self {
             status: match error.kind() {
                 // The gateway waits for one of its sites to write.
@@ -153,12 +166,15 @@ impl Problem {
 
     /// The document, on one line.
     pub fn text(&self) -> String {
+        let is_partitioned = self.error.reason() == Some(&ErrorReason::Partitioned)
+            && self.error.kind() == ErrorKind::Invalid;
         let document = Document {
             title: self.status.canonical_reason().unwrap_or("Refused"),
             status: self.status.as_u16(),
             detail: format!("{}{}", self.at, sdk::plain(self.error.message())),
             advice: self.advice.as_deref(),
             attempts: self.error.attempts().len() + 1,
+            reason: is_partitioned.then_some("PARTITIONED"),
             more: match self.no_row {
                 true => Detail::of(Exit::KeyNotFound),
                 false => Detail::with_base64(&self.error),

@@ -25,6 +25,7 @@ pub const OPERATIONS: &[Operation] =
             "last",
             "since",
             "on_trimmed",
+            "compacted",
             "limit",
             "wait",
             "max_staleness",
@@ -63,6 +64,7 @@ async fn read(Input { client, call, stopping, .. }: Input<'_>) -> Result<Respons
         return Err(Problem::invalid(message));
     }
     let deadline = Instant::now() + wait;
+    let is_compacted = call.compacted()?;
     let mut page = first(client, call, limit).await?;
     if page.left == limit && !wait.is_zero() {
         tokio::select! {
@@ -73,6 +75,9 @@ async fn read(Input { client, call, stopping, .. }: Input<'_>) -> Result<Respons
     }
     page.records.push(b']');
     page.records.push(b'\n');
+    if let Some(rows_from) = page.header.rows_from.filter(|_| is_compacted) {
+        page.header.start_offset = page.header.start_offset.min(rows_from);
+    }
     let mut answer = answers::json_bytes(page.records);
     answers::state(&mut answer, &page.header, page.age_ms);
     answers::next_offset(&mut answer, page.next_offset);
@@ -94,20 +99,27 @@ pub enum Start {
 /// The request names more than one start.
 pub fn start(call: &Call) -> Result<Option<Start>, Problem> {
     let (from, last) = (call.query("from", number)?, call.query("last", number)?);
-    let all = [
+    only_start([
         from.map(Start::From),
         last.map(Start::Last),
         call.query("since", time)?.map(Start::Since),
-    ];
-    match all.into_iter().flatten().collect::<Vec<_>>()[..] {
-        [] => Ok(None),
-        [start] => Ok(Some(start)),
+    ])
+}
+
+/// The one that is given of the parameters `from`, `last` and `since`.
+///
+/// # Errors
+/// Several are.
+pub fn only_start<T>(all: [Option<T>; 3]) -> Result<Option<T>, Problem> {
+    let mut given = all.into_iter().flatten();
+    match (given.next(), given.next()) {
+        (start, None) => Ok(start),
         _ => Err(Problem::invalid("the parameters from, last and since can't be combined")),
     }
 }
 
 /// Unix milliseconds, a time with its zone, or an age. The gateway's own zone means nothing to a caller.
-fn time(text: &str) -> Result<u64, &'static str> {
+pub fn time(text: &str) -> Result<u64, &'static str> {
     // An unescaped + of an offset arrives as a space.
     let with_plus = || text.rsplit_once(' ').map(|(time, offset)| format!("{time}+{offset}"));
     let zoned = |text: &str| moment::parse_with_zone(text).ok();
@@ -136,6 +148,7 @@ async fn first(client: &Client, call: &Call, limit: u64) -> Result<Page, Problem
     let mut reader = loop {
         let read = client.read(&call.log).consistency(consistency.clone());
         let read = read.max_records(limit).max_bytes(MAX_BYTES);
+        let read = if call.compacted()? { read.compacted() } else { read };
         let read = match start {
             Some(Start::From(offset)) => read.from_offset(offset),
             Some(Start::Last(count)) => read.last(count),
@@ -196,6 +209,7 @@ async fn wait_for_more(
     let position = Position::from_bytes(page.header.position.clone());
     let tail = client.tail(&call.log).from_offset(page.next_offset);
     let tail = tail.incarnation(page.header.incarnation).on_trimmed(on_trimmed(call)?);
+    let tail = if call.compacted()? { tail.compacted() } else { tail };
     let tail = tail.consistency(Consistency::eventual().at_least(position));
     let waited = timeout_at(deadline, async {
         let mut tailer = tail.open().await?;
@@ -208,7 +222,8 @@ async fn wait_for_more(
     let Ok(waited) = waited.await else { return Ok(()) };
     let (batch, tailer) = waited?;
     page.add(&batch)?;
-    page.header = tailer.header().clone();
+    let skips_compacted = page.header.skips_compacted;
+    page.header = ReadHeader { skips_compacted, ..tailer.header().clone() };
     // The header may be older than the records.
     page.header.next_offset = page.header.next_offset.max(batch.offsets().end);
     page.age_ms = tailer.age().and_then(|age| age.as_millis().try_into().ok());

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `row`, `etag` | one key: `/v1/logs/NAME/row`, and its conditions |
 //! | `rows` | many keys, and scans |
+//! | `topic_rows`, `range` | a scan of all partitions of a topic; the parameters of both scans |
 //! | `snapshot` | a scan of any size from one state, as events |
 //! | `partitions` | finding a key in a topic with several partitions |
 //! | `prefix` | deleting all keys with a prefix |
@@ -14,11 +15,13 @@
 
 pub mod changes;
 mod etag;
-mod partitions;
+pub mod partitions;
 pub mod prefix;
+mod range;
 pub mod row;
 pub mod rows;
 mod snapshot;
+pub mod topic_rows;
 
 use quorate_client::{Bookmark, Client, Consistency, Error, table::Table};
 

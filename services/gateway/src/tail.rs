@@ -19,6 +19,7 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::{
+    answers,
     call::{Call, newest, number},
     json,
     names::{INCARNATION, LAST_EVENT_ID, POSITION},
@@ -29,7 +30,7 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("GET", "/v1/logs/{name}/tail", |i| Box::pin(tail(i)))
-        .query(&["from", "last", "since", "on_trimmed", "max_staleness", "bookmark"])
+        .query(&["from", "last", "since", "on_trimmed", "compacted", "max_staleness", "bookmark"])
         .headers(&[LAST_EVENT_ID, POSITION, INCARNATION])];
 
 /// A quiet log sends a state this often. Proxies close connections that are silent for a minute.
@@ -77,12 +78,16 @@ impl FromStr for EventId {
 async fn tail(Input { client, call, stopping, .. }: Input<'_>) -> Result<Response, Problem> {
     let stopping = stopping.subscribe();
     let resumed = call.header(LAST_EVENT_ID, EventId::from_str)?;
-    let tailer = match open(client, call, resumed).await {
-        Ok(tailer) => tailer,
+    let Opened { tailer, skips_compacted } = match open(client, call, resumed).await {
+        Ok(opened) => opened,
         Err(problem) => return refusal(problem, resumed.is_some()),
     };
+    let partitions = tailer.header().partitions;
+    let skips_compacted = skips_compacted || tailer.header().skips_compacted;
     let stream = futures::stream::unfold(Some((tailer, stopping)), step);
-    Ok(events(Body::from_stream(stream)))
+    let mut answer = events(Body::from_stream(stream));
+    answers::omissions(&mut answer, partitions, skips_compacted);
+    Ok(answer)
 }
 
 /// The answer if a stream can't be opened.
@@ -97,7 +102,15 @@ pub fn refusal(problem: Problem, resumed: bool) -> Result<Response, Problem> {
     }
 }
 
-async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<Tailer, Problem> {
+struct Opened {
+    tailer: Tailer,
+    /// The search for the start has passed over compacted records.
+    skips_compacted: bool,
+}
+
+async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<Opened, Problem> {
+    let is_compacted = call.compacted()?;
+    let mut skips_compacted = false;
     let (mut start, on_trimmed) = (read::start(call)?, read::on_trimmed(call)?);
     let mut incarnation = call.incarnation()?;
     let mut consistency = call.consistency(Consistency::eventual())?;
@@ -107,9 +120,11 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
         // Event ids need an offset before the first record.
         let newest = call.consistency(Consistency::linearizable())?;
         let read = client.read(&call.log).from_timestamp_ms(ms).max_records(1);
+        let read = if is_compacted { read.compacted() } else { read };
         let mut reader = read.consistency(newest).open().await?;
         let first = reader.next_batch().await?.map(|batch| batch.offsets().start);
         let header = reader.header();
+        skips_compacted = header.skips_compacted;
         start = Some(Start::From(first.unwrap_or(header.next_offset)));
         incarnation = incarnation.or(Some(header.incarnation));
         consistency = consistency.at_least(reader.position());
@@ -125,6 +140,7 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
         // The caller decides how long to wait.
         let tail = client.tail(&call.log).header_interval(STATE_EVERY).patience(None);
         let tail = tail.consistency(consistency).on_trimmed(on_trimmed);
+        let tail = if is_compacted { tail.compacted() } else { tail };
         let tail = match start {
             Some(Start::From(offset)) => tail.from_offset(offset),
             Some(Start::Last(count)) => tail.last(count),
@@ -133,7 +149,7 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
         incarnation.into_iter().fold(tail, Tail::incarnation)
     };
     let error = match wanted(consistency.clone()).open().await {
-        Ok(tailer) => return Ok(tailer),
+        Ok(tailer) => return Ok(Opened { tailer, skips_compacted }),
         Err(error) => error,
     };
     let Some(newest) = newest(&consistency, call.bookmark()?, &error) else {
@@ -142,7 +158,8 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     // Only the beginning has to be that new: otherwise the tail would end whenever there is no quorum.
     let (_, header) = client.describe_log(&call.log, &newest).await?;
     let position = Position::from_bytes(header.position);
-    Ok(wanted(consistency.at_least(position)).open().await?)
+    let tailer = wanted(consistency.at_least(position)).open().await?;
+    Ok(Opened { tailer, skips_compacted })
 }
 
 /// An answer whose body is events.

@@ -115,6 +115,7 @@ impl Request {
             wait_ms: self.wait_ms,
             create: None,
             dead_letter: self.dead_letter,
+            compacted: true,
         })
     }
 }
@@ -179,8 +180,7 @@ async fn claim(
         let share = &worker.share().await?;
         for index in &share.due {
             let log = worker.topic.log_name(*index);
-            let (claimed, notes) =
-                client.claim_with_notes(&log, cursor, &worker.options, 0).await?;
+            let (claimed, notes) = request.send(client, &log, cursor, &worker.options).await?;
             let found = match claims::fetch(client, &log, cursor, &request, &claimed).await {
                 // A dead-letter log that is unavailable must not stop the other partitions.
                 Err(problem) if problem.is_retryable() && share.due.last() != Some(index) => {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::{http::StatusCode, response::Response};
 use quorate_client::{
     Client, Error,
-    topic::{Change, Edit, Operation as Setting, Settings, Topic, TopicError, Topics},
+    topic::{Change, Defaults, Edit, Operation as Setting, Rewind, Topic, TopicError, Topics},
 };
 use quorate_kit::views::topic::{self as view, Description};
 use quorate_proto::{refusals::Refusal, v1 as wire};
@@ -16,7 +16,8 @@ use super::{
     answers, body,
     call::number,
     operations::{Input, Operation},
-    problem::Problem,
+    problem::{OTHERS_WORK, Problem},
+    read,
     upload::Upload,
 };
 
@@ -29,19 +30,16 @@ pub const OPERATIONS: &[Operation] = &[
     Operation::new("PATCH", TOPIC, |i| Box::pin(patch(i))),
     Operation::new("DELETE", TOPIC, |i| Box::pin(delete(i))),
     Operation::new("GET", "/v1/topics/{name}/route", |i| Box::pin(route(i))).query(&["partition"]),
+    Operation::new("PUT", "/v1/topics/{name}/cursors/{cursor}", |i| Box::pin(rewind(i))),
 ];
 
-const OTHERS_WORK: &str = "the other partitions still work";
-
-/// The advice for logs doesn't fit: a log that is created by hand is no partition.
 fn problem(error: TopicError) -> Problem {
-    let advice = match error {
-        TopicError::Unknown(_) => "create the topic with PUT /v1/topics/NAME, or check its name",
-        TopicError::Lost { .. } => OTHERS_WORK,
-        TopicError::Exists(_) => "GET /v1/topics/NAME describes it, and PATCH adds partitions",
-        _ => return error.into_error().into(),
-    };
-    Problem::from(error.into_error()).advise(advice)
+    let exists = matches!(error, TopicError::Exists(_));
+    let problem = Problem::from(error.into_error());
+    match exists {
+        true => problem.advise("GET /v1/topics/NAME describes it, and PATCH adds partitions"),
+        false => problem,
+    }
 }
 
 /// For a change of several steps that has passed its checks. Earlier steps stay in effect.
@@ -98,15 +96,44 @@ async fn route(Input { client, call, .. }: Input<'_>) -> Result<Response, Proble
             found => found.map_err(problem)?,
         };
         document["incarnation"] = log.incarnation.to_string().into();
+        if log.table.is_some() {
+            document["compacted"] = true.into();
+        }
         document["log"] = log.name.into();
     }
     Ok(answers::json(&document))
+}
+
+/// Moves a cursor in all partitions, and creates it where it is missing.
+async fn rewind(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
+    #[derive(Deserialize)]
+    #[serde(deny_unknown_fields)]
+    struct Request {
+        to: Option<String>,
+        since: Option<String>,
+    }
+    let Request { to, since } = body::read(upload, "a place in a topic").await?;
+    let target = match (to.as_deref(), since) {
+        (Some("oldest"), None) => Rewind::Oldest,
+        (Some("end"), None) => Rewind::End,
+        (None, Some(time)) => Rewind::TimestampMs(
+            read::time(&time).map_err(|why| Problem::invalid(format!("since: {why}")))?,
+        ),
+        _ => return Err(Problem::invalid("give either to, which is oldest or end, or since")),
+    };
+    let cursors = client.topics().rewind(&call.log, &call.cursor, target).await?;
+    let partitions = (0..).zip(&cursors).map(
+        |(partition, cursor): (u32, _)| json!({ "partition": partition, "offset": cursor.offset }),
+    );
+    Ok(answers::json(&json!({ "partitions": partitions.collect::<Value>() })))
 }
 
 /// What a topic can be set to. What is left out stays as it is.
 struct Wanted {
     partitions: Option<u32>,
     change: Change,
+    /// A new topic begins with the cluster's defaults.
+    defaults: bool,
 }
 
 impl Wanted {
@@ -116,8 +143,9 @@ impl Wanted {
         struct Request {
             partitions: Option<u32>,
             settings: BTreeMap<String, Value>,
+            defaults: bool,
         }
-        let Request { partitions, settings } =
+        let Request { partitions, settings, defaults } =
             body::read(upload, "the settings of a topic").await?;
         let edit = |(name, value): (String, Value)| {
             let operation = match value {
@@ -128,18 +156,18 @@ impl Wanted {
             Edit { name, operation }
         };
         let edits = settings.into_iter().map(edit).collect();
-        Ok(Self { partitions, change: Change { replaces: false, edits } })
+        Ok(Self { partitions, change: Change { replaces: false, edits }, defaults })
     }
 
-    fn new_topic(&self, name: &str) -> Result<Topic, TopicError> {
-        let mut settings = Settings::default();
+    fn new_topic(&self, name: &str, defaults: &Defaults) -> Result<Topic, TopicError> {
+        let mut settings = defaults.for_topics().clone();
         for Edit { name, operation } in &self.change.edits {
             match operation {
                 Setting::Set(value) => settings.set(name, value)?,
                 _ => settings.reset(name)?,
             }
         }
-        Ok(Topic::new(name, self.partitions.unwrap_or(1), settings))
+        Ok(Topic::new(name, self.partitions.unwrap_or(defaults.partitions()), settings))
     }
 
     async fn apply(&self, topics: &Topics, name: &str) -> Result<(), TopicError> {
@@ -159,7 +187,11 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
     let wanted = Wanted::read(upload).await?;
     let name = &call.log;
     let topics = client.topics();
-    let new = wanted.new_topic(name).map_err(problem)?;
+    let defaults = match wanted.defaults {
+        true => topics.defaults().await.map_err(problem)?,
+        false => Defaults::default(),
+    };
+    let new = wanted.new_topic(name, &defaults).map_err(problem)?;
     let status = match topics.create(&new).await {
         Ok(()) => StatusCode::CREATED,
         Err(exists @ TopicError::Exists(_)) => {
@@ -186,6 +218,9 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
 /// Changes the settings of a topic, and adds partitions. If either is invalid, nothing is changed.
 async fn patch(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
     let wanted = Wanted::read(upload).await?;
+    if wanted.defaults {
+        return Err(Problem::invalid("defaults apply only to a new topic, which PUT creates"));
+    }
     let topics = client.topics();
     wanted.apply(&topics.clone().dry_run(true), &call.log).await.map_err(problem)?;
     wanted.apply(&topics, &call.log).await.map_err(interrupted)?;

@@ -25,7 +25,7 @@ use quorate_kit::{
 use serde_json::json;
 
 use crate::{
-    json,
+    answers, json,
     names::{INCARNATION, LAST_EVENT_ID, POSITION},
     operations::{Input, Operation},
     problem::Problem,
@@ -113,6 +113,11 @@ async fn changes(Input { client, call, stopping, .. }: Input<'_>) -> Result<Resp
         Ok(opened) => opened,
         Err(error) => return tail::refusal(error.into(), resumed.is_some()),
     };
+    let partitions = match &phase {
+        Phase::Scanning(scanner) => scanner.header().partitions,
+        Phase::Tailing(tailer, _) => tailer.header().partitions,
+        Phase::Scan(_) | Phase::Tail(_) => 0,
+    };
     let rest = stream::unfold(Some((wanted, phase)), |going| async move {
         let (wanted, phase) = going?;
         Some(match wanted.step(phase).await {
@@ -123,7 +128,9 @@ async fn changes(Input { client, call, stopping, .. }: Input<'_>) -> Result<Resp
     // The sender lives as long as the gateway.
     let stopped = async move { stopping.wait_for(|stopping| *stopping).await.is_ok() };
     let all = stream::iter([first]).chain(rest).take_until(stopped);
-    Ok(events(Body::from_stream(all.map(Ok::<String, Infallible>))))
+    let mut answer = events(Body::from_stream(all.map(Ok::<String, Infallible>)));
+    answers::omissions(&mut answer, partitions, false);
+    Ok(answer)
 }
 
 impl Wanted {

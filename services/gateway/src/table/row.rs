@@ -9,7 +9,7 @@ use axum::{
 };
 use quorate_client::{
     AppendOptions, BatchBuilder, Client, Record, RecordDetails,
-    topic::{KeyChange, KeyLogs},
+    table::{Committed, Write},
 };
 use quorate_kit::ttl::Ttl;
 use quorate_proto::{refusals::Refusal, v1 as wire};
@@ -24,7 +24,7 @@ use crate::{
     content::{ONE_RECORD, refused},
     names::{
         EXPECTED_OFFSET, IDEMPOTENCY_KEY, IF_MATCH, IF_NONE_MATCH, INCARNATION, POSITION, PRODUCER,
-        SEQUENCE, UNANSWERED, WRITER_EPOCH,
+        SEQUENCE, WRITER_EPOCH,
     },
     operations::{Input, Operation},
     problem::Problem,
@@ -89,7 +89,7 @@ async fn get(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem>
         }
     };
     // That a key has no row is an answer too, with an age and a position.
-    found.describe(&mut answer);
+    partitions::describe(&mut answer, &found);
     Ok(answer)
 }
 
@@ -140,14 +140,17 @@ async fn write(
     let wants_receipt = call.query("receipt", bool::from_str)?.unwrap_or_default();
     let (expected, incarnation) = etag::expected(call)?;
     // An empty key would be ignored.
-    call.filled_header(IDEMPOTENCY_KEY, append::key)?;
+    let idempotency_key = call.filled_header(IDEMPOTENCY_KEY, append::key)?;
+    let producer = append::producer(call)?;
     let options = AppendOptions {
         expected_offset: call.header(EXPECTED_OFFSET, number)?,
         writer_epoch: call.header(WRITER_EPOCH, number)?,
         incarnation,
-        producer: append::producer(call)?,
+        // Unlike a producer's sequence, a key is valid in every partition.
+        producer: producer.filter(|_| idempotency_key.is_none()),
     };
-    let (repeatable, has_row) = (options.producer.is_some(), value.is_some());
+    let repeatable = producer.is_some();
+    let has_row = value.is_some();
     let mut batch = BatchBuilder::new();
     let pushed = match value {
         Some(value) => {
@@ -157,42 +160,21 @@ async fn write(
         }
         None => batch.push_deletion(key.clone()),
     };
-    let batch = pushed.and_then(|()| batch.build()).map_err(|error| refused(&error, ""))?;
-    let change = KeyChange {
-        key: key.clone(),
-        deletes: !has_row,
-        expires: has_row && call.query("ttl", ttl_ms)?.is_some_and(|ms| ms > 0),
-        expect: expected,
-        incarnation,
-        needs_one_log: options.expected_offset.is_some()
-            || options.writer_epoch.is_some()
-            || call.header(SEQUENCE, number::<u64>)?.is_some(),
+    let batch = pushed.and_then(|()| batch.build()).map_err(|error| refused(&error))?;
+    let write = partitions::table(&client, call)?.write().batch(batch).options(options);
+    let write = idempotency_key.into_iter().fold(write, Write::idempotency_key);
+    let write = match expected {
+        Some(expected) => write.expect(key, expected),
+        None => write,
     };
-    let KeyLogs { logs, unanswered } = partitions::logs(&client, call, &change).await?;
-    let (last, earlier) = logs.split_last().expect("a change has at least one log");
-    let write_to = |log: &str| {
-        let write = client.table(log).write().batch(batch.clone()).options(options.clone());
-        match expected {
-            Some(expected) => write.expect(key.clone(), expected),
-            None => write,
-        }
+    let committed = match wants_receipt {
+        true => write.commit_with_receipt().await,
+        false => write.commit_reported().await,
     };
-    let failed =
-        |done: &[String], error| Problem::of_append(partitions::after(done, error), repeatable);
-    for (position, log) in earlier.iter().enumerate() {
-        write_to(log).commit().await.map_err(|error| failed(&logs[..position], error))?;
-    }
-    let write = write_to(last);
-    let written = match wants_receipt {
-        true => (client.write_and_acknowledge_with_receipt(vec![write], &[]).await)
-            .map(|(mut parts, receipt)| (parts.remove(0), Some(receipt.durable_on))),
-        false => write.commit().await.map(|appended| (appended, None)),
-    };
-    let (appended, durable_on) = written.map_err(|error| failed(earlier, error))?;
-    let mut answer = append::answer(&appended, durable_on);
-    if !unanswered.is_empty() {
-        answer.headers_mut().insert(UNANSWERED, unanswered.len().into());
-    }
+    let Committed { appended, unanswered, receipt, .. } =
+        committed.map_err(|error| Problem::of_append(error, repeatable))?;
+    let mut answer = append::answer(&appended, receipt.map(|receipt| receipt.durable_on));
+    partitions::unanswered(&mut answer, &unanswered);
     if has_row {
         let tag = ETag { incarnation: appended.incarnation, offset: appended.first_offset };
         answer.headers_mut().insert(header::ETAG, tag.into());

@@ -3,20 +3,20 @@
 use std::{fmt, str::FromStr};
 
 use axum::{body::Bytes, response::Response};
-use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorate_client::{Bookmark, Consistency, ReadHeader, table::Scan};
 use serde::Deserialize;
 use serde_json::Value;
 
+use super::{partitions, range::Range};
 use crate::{
     answers, body,
-    call::positive,
+    call::{key_of_page, page_of_key},
     content::JSON_BODY,
     json,
     names::{INCARNATION, POSITION},
     operations::{Input, Operation},
     problem::Problem,
-    read::{DEFAULT_LIMIT, MAX_BYTES},
+    read::MAX_BYTES,
     shape,
     upload::blocking,
 };
@@ -78,10 +78,10 @@ async fn look_up(Input { client, call, upload, .. }: Input<'_>) -> Result<Respon
         true => keys(&body)?,
         false => blocking(move || keys(&body)).await?,
     };
-    let found = super::partitions::rows(client, call, &keys).await?;
+    let found = partitions::rows(client, call, &keys).await?;
     let rows: Vec<String> = found.rows.iter().map(json::row).collect();
     let mut answer = answer(&rows, "", &found.header);
-    found.describe(&mut answer);
+    partitions::describe(&mut answer, &found);
     Ok(answer)
 }
 
@@ -102,7 +102,7 @@ struct Page {
 
 impl fmt::Display for Page {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{}", self.bookmark, URL_SAFE_NO_PAD.encode(&self.key))
+        write!(f, "{}.{}", self.bookmark, page_of_key(&self.key))
     }
 }
 
@@ -111,7 +111,7 @@ impl FromStr for Page {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let page = text.split_once('.').and_then(|(bookmark, key)| {
-            let key = URL_SAFE_NO_PAD.decode(key).ok()?.into();
+            let key = key_of_page(key).ok()?;
             Some(Self { bookmark: bookmark.parse().ok()?, key })
         });
         page.ok_or("it is not the next_page of a scan")
@@ -123,16 +123,8 @@ impl FromStr for Page {
 /// # Errors
 /// The request is malformed, or the cluster refuses it.
 async fn scan(Input { client, call, headers, .. }: Input<'_>) -> Result<Response, Problem> {
-    let is_snapshot = super::snapshot::is_wanted(headers);
-    let default_limit = if is_snapshot { u64::MAX } else { DEFAULT_LIMIT };
-    let limit = call.query("limit", positive)?.unwrap_or(default_limit);
-    let keys_only = call.query("keys_only", bool::from_str)?.unwrap_or_default();
-    let reverse = call.query("reverse", bool::from_str)?.unwrap_or_default();
-    let show = if keys_only { json::row_key } else { json::row };
-    let prefix = call.bytes("prefix")?.unwrap_or_default();
-    let mut to_key = call.bytes("to_key")?;
-    let (mut from_key, mut bookmark) =
-        (call.bytes("from_key")?.unwrap_or_default(), call.bookmark()?);
+    let mut range = Range::of(call, headers)?;
+    let mut bookmark = call.bookmark()?;
     if let Some(page) = call.query("page", Page::from_str)? {
         let own = bookmark.unwrap_or(page.bookmark);
         if own.incarnation != page.bookmark.incarnation {
@@ -140,13 +132,10 @@ async fn scan(Input { client, call, headers, .. }: Input<'_>) -> Result<Response
         }
         let next_offset = own.next_offset.max(page.bookmark.next_offset);
         bookmark = Some(Bookmark { next_offset, ..own });
-        if reverse {
-            let successor = Bytes::from([&page.key[..], &[0]].concat());
-            to_key = to_key.into_iter().chain([successor]).min();
-        } else {
-            from_key = from_key.max(page.key);
-        }
+        range.continue_at(page.key);
     }
+    let show = range.show();
+    let Range { prefix, from_key, to_key, keys_only, reverse, limit, is_snapshot } = range;
     let consistency = call.consistency(Consistency::of_log())?;
     let consistency = bookmark.into_iter().fold(consistency, Consistency::bookmark);
     let table = super::named(client, call)?;
