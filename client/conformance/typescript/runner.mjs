@@ -5,6 +5,7 @@ import { createInterface } from "node:readline";
 
 import { Quorate, QuorateError } from "../../typescript/dist/index.js";
 import { withLock } from "./lock.mjs";
+import { callSchedule } from "./schedules.mjs";
 import { callTable, copy } from "./tables.mjs";
 import { callTopic } from "./topics.mjs";
 
@@ -90,6 +91,8 @@ async function run(quorate, command) {
       return work(quorate, command);
     case "topic":
       return callTopic(quorate, command);
+    case "schedule":
+      return callSchedule(quorate, command);
     default:
       throw new Error(`unknown command ${command.do}`);
   }

@@ -11,8 +11,9 @@ import {
 import { checkFields } from "./checks.js";
 import { type Acknowledgement, encodeAcknowledgement } from "./claims.js";
 import { inDoubt, invalid, isKind, QuorateError } from "./errors.js";
-import { call, defined, type Request, type Transport, withJson } from "./http.js";
+import { call, defined, partitionLog, type Request, type Transport, withJson } from "./http.js";
 import { KeyOrder } from "./key-order.js";
+import { PartitionedTables } from "./partitioned-tables.js";
 import { type Content, field, type NewRecord, toWire } from "./records.js";
 import { encodeKey } from "./rows.js";
 
@@ -20,6 +21,8 @@ import { encodeKey } from "./rows.js";
 export interface Part extends Conditions {
   log: string;
   records: NewRecord | readonly NewRecord[];
+  /** Use this partition of the topic. Without it, the keys of a table's part must all be in one partition. */
+  partition?: number;
   /** The log is a table. */
   table?: boolean;
   /** At most 64 conditions on the rows of a table. If one does not hold, the append fails with `KEY_MISMATCH`. */
@@ -29,6 +32,8 @@ export interface Part extends Conditions {
 /** Conditions on a table that an atomic append does not change. Its result has an empty range of offsets. */
 export interface Check extends Conditions {
   log: string;
+  /** Use this partition of the topic. */
+  partition?: number;
   keys: readonly KeyCondition[];
 }
 
@@ -56,6 +61,7 @@ interface Answer {
 
 interface EncodedPart {
   log: string;
+  topic: true | undefined;
   records: unknown[];
 }
 
@@ -69,6 +75,7 @@ export class AtomicAppends {
   /** By log: the producers that no call is using, and whose next sequence is certain. */
   readonly #idle = new Map<string, Sequence[]>();
   readonly #order = new KeyOrder();
+  readonly tables = new PartitionedTables();
 
   constructor(readonly defaults: Durability) {}
 
@@ -77,11 +84,18 @@ export class AtomicAppends {
     const encoded = encodeParts(parts);
     const keys = parts.flatMap(changedRows);
     if (keys.length === 0) {
-      return this.#sendOnce(transport, encoded, options);
+      return this.#sendRouted(transport, encoded, options);
     }
     const settings = { ...options };
-    const send = (timeoutMs: number): Promise<Appended[]> => this.#sendOnce({ ...transport, timeoutMs }, encoded, settings);
+    const send = (timeoutMs: number): Promise<Appended[]> => this.#sendRouted({ ...transport, timeoutMs }, encoded, settings);
     return this.#order.run(keys, transport.timeoutMs, options.signal, send);
+  }
+
+  #sendRouted(transport: Transport, encoded: EncodedPart[], options: AppendMultiOptions): Promise<Appended[]> {
+    return this.tables.write(encoded, (parts, drawn) => {
+      const idempotencyKey = options.idempotencyKey ?? drawn;
+      return this.#sendOnce(transport, parts, { ...options, ...(idempotencyKey === undefined ? {} : { idempotencyKey }) });
+    });
   }
 
   async #sendOnce(transport: Transport, encoded: EncodedPart[], options: AppendMultiOptions): Promise<Appended[]> {
@@ -165,10 +179,14 @@ function newSequence(): Sequence {
   return { producer: randomId(), sequence: 0 };
 }
 
+function isForTable({ table, keys }: Partial<Part>): boolean {
+  return table === true || keys !== undefined;
+}
+
 /** Names the rows that a part changes, if it is known to be for a table. */
 function changedRows(part: Part | Check): string[] {
-  const { table, keys, records = [] }: Partial<Part> = part;
-  if (table !== true && keys === undefined) {
+  const { records = [] }: Partial<Part> = part;
+  if (!isForTable(part)) {
     return [];
   }
   const all = [records].flat() as { key?: Content }[];
@@ -181,11 +199,12 @@ function encodeParts(parts: readonly (Partial<Part> & { log: string })[]): Encod
     throw invalid("an atomic append needs an array with at least one part, such as [{ log, records }]");
   }
   return parts.map((part) => {
-    checkFields("a part", part, ["log", "records", "table", "keys", ...CONDITIONS]);
+    checkFields("a part", part, ["log", "partition", "records", "table", "keys", ...CONDITIONS]);
     const { records = [] } = part;
     const onlyChecks = part.keys !== undefined && Array.isArray(records) && records.length === 0;
     return {
-      log: part.log,
+      log: partitionLog(part.log, part.partition),
+      topic: isForTable(part) && part.partition === undefined ? true : undefined,
       records: onlyChecks ? [] : toWire(records),
       expected_offset: part.expectedOffset,
       writer_epoch: part.writerEpoch,

@@ -157,7 +157,7 @@ export class Cache {
       const rows = encoded.flatMap((key) => this.#rows.get(key) ?? []);
       return { rows, local: true, bookmark, ...(ageMs === undefined ? {} : { ageMs }) };
     }
-    const found = await this.#proving(() => lookUp(this.#transport, this.#table, keys, options));
+    const found = await this.#proving(() => lookUp(this.#transport, { table: this.#table, partition: 0 }, keys, options));
     const age = found.ageMs === undefined ? {} : { ageMs: found.ageMs };
     return { rows: found.rows, local: false, bookmark: found.bookmark, ...age };
   }

@@ -40,6 +40,8 @@ export interface ClaimOptions {
   create?: { mode?: CursorMode; start?: Place };
   /** Moves records that have used up their attempts. `check: false` skips the check of the dead-letter log. */
   deadLetter?: DeadLetterPolicy & { check?: boolean };
+  /** On an ordered cursor of a table, include the old records that compaction has kept. Their offsets have gaps. */
+  compacted?: boolean;
   signal?: AbortSignal;
 }
 
@@ -110,7 +112,7 @@ interface Answer {
 }
 
 export async function claim(transport: Transport, log: string, cursor: string, options: ClaimOptions): Promise<Claimed> {
-  const known = ["attempt", "worker", "leaseMs", "maxRecords", "waitMs", "create", "deadLetter", "signal"] as const;
+  const known = ["attempt", "worker", "leaseMs", "maxRecords", "waitMs", "create", "deadLetter", "compacted", "signal"] as const;
   checkFields("the options of claim", options, known);
   const { create, deadLetter, waitMs, signal } = options;
   if (create !== undefined) {
@@ -129,6 +131,8 @@ export async function claim(transport: Transport, log: string, cursor: string, o
     wait_ms: waitMs,
     create,
     dead_letter: deadLetter,
+    // Gateways before 0.10.0 refuse the field even if it is false.
+    compacted: options.compacted === false ? undefined : options.compacted,
   });
   return {
     ...(camel(rest) as Omit<Claimed, "records" | "state">),

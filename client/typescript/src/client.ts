@@ -22,11 +22,14 @@ import { type LockOptions, LockRequest, type TryLockOptions } from "./lock-reque
 import * as logs from "./logs.js";
 import { type Freshness, type Page, read, type ReadOptions } from "./read.js";
 import { encodeAll, type NewRecord } from "./records.js";
+import { Schedule } from "./schedule.js";
 import { Table } from "./table.js";
 import { tail, type TailedRecord, type TailOptions } from "./tail.js";
 import { TopicProducer } from "./topic-producer.js";
+import * as topicReads from "./topic-reads.js";
 import { TopicWorker, type TopicWorkerOptions } from "./topic-worker.js";
 import * as topics from "./topics.js";
+import { Warnings } from "./warnings.js";
 import { Worker } from "./worker.js";
 import type { WorkerOptions } from "./worker-options.js";
 import { type Producer, Writer } from "./writer.js";
@@ -65,6 +68,7 @@ export class Quorate {
   readonly #transport: Transport;
   readonly #durability: Durability;
   readonly #atomic: AtomicAppends;
+  readonly #warnings = new Warnings();
   /** By path, which includes the durability. */
   readonly #writers = new Map<string, Writer>();
 
@@ -118,7 +122,7 @@ export class Quorate {
 
   /** Reads records that the log has, or waits for the next one. */
   read(log: string, options: ReadOptions = {}): Promise<Page> {
-    return read(this.#transport, log, options);
+    return read(this.#watching(log, "readTopic", options), log, options);
   }
 
   /**
@@ -126,17 +130,23 @@ export class Quorate {
    * ends when you leave the loop, or with the error of `signal`. Without a start, it yields only new records.
    */
   tail(log: string, options: TailOptions = {}): AsyncGenerator<TailedRecord, void, void> {
-    return tail(this.#transport, log, options);
+    return tail(this.#watching(log, "tailTopic", options), log, options);
   }
 
-  /** Returns a handle for the rows of a table. `putLog(name, { table: {} })` creates one. */
-  table(name: string): Table {
-    return new Table(this.#transport, this.#atomic, name);
+  /** Returns a handle for the rows of a table, or of one of its partitions. `putLog(name, { table: {} })` creates a table. */
+  table(name: string, options: { partition?: number } = {}): Table {
+    checkFields("the options of table", options, ["partition"]);
+    return new Table(this.#watching(name, "scanTopic or tailTopic", options), this.#atomic, name, options.partition);
+  }
+
+  /** Returns a handle for the records that are appended to a log or a topic at a later time. */
+  schedule(log: string): Schedule {
+    return new Schedule(this.#transport, log);
   }
 
   /** Opens a worker on a cursor, which is created if it is missing. Each record is delivered until it is acknowledged. */
   consume(log: string, cursor: string, options: WorkerOptions = {}): Promise<Worker> {
-    return Worker.open(this.#transport, this.#atomic, log, cursor, options);
+    return Worker.open(this.#watching(log, "consumeTopic", options), this.#atomic, log, cursor, options);
   }
 
   /** Claims records of a cursor. Unlike {@link consume}, this leaves renewing and acknowledging to the caller. */
@@ -167,12 +177,17 @@ export class Quorate {
 
   /** Returns the cursors of a log, by name. */
   cursors(log: string): Promise<cursors.Cursor[]> {
-    return cursors.listCursors(this.#transport, log);
+    return cursors.describeCursors(this.#watching(log, "listCursors({ topic })"), log);
+  }
+
+  /** Yields the cursors of many logs, sorted by log and then by name. */
+  listCursors(query: cursors.CursorQuery = {}): AsyncGenerator<cursors.ListedCursor, void, void> {
+    return cursors.listCursors(this.#transport, query);
   }
 
   /** Describes a cursor. */
   cursor(log: string, cursor: string): Promise<cursors.Cursor> {
-    return cursors.describeCursor(this.#transport, log, cursor);
+    return cursors.describeCursor(this.#watching(log, "listCursors({ topic }) or rewindTopic"), log, cursor);
   }
 
   /** Creates a cursor, or changes the one that exists. */
@@ -217,6 +232,32 @@ export class Quorate {
   /** Deletes a topic with all its partitions. */
   deleteTopic(topic: string): Promise<void> {
     return topics.deleteTopic(this.#transport, topic);
+  }
+
+  /** Yields the records that a topic has, including those that compaction has kept. Each partition's are in order. */
+  readTopic(topic: string, options: topicReads.TopicReadOptions = {}): AsyncGenerator<topicReads.TopicRecord, void, void> {
+    return topicReads.readTopic(this.#transport, topic, options);
+  }
+
+  /**
+   * Like {@link tail}, for all partitions of a topic over one connection. It notices added partitions. If it can't
+   * continue within the client's timeout, it throws an error that names the partition.
+   */
+  tailTopic(topic: string, options: topicReads.TopicTailOptions = {}): AsyncGenerator<topicReads.TailedTopicRecord, void, void> {
+    return topicReads.tailTopic(this.#transport, topic, options);
+  }
+
+  /**
+   * Like {@link Table.scan}, for all partitions of a topic. A key that is in several appears once, with its newest row.
+   * The rows are not from one state.
+   */
+  scanTopic(topic: string, options: topicReads.TopicScanOptions = {}): AsyncGenerator<topicReads.TopicRow, void, void> {
+    return topicReads.scanTopic(this.#transport, topic, options);
+  }
+
+  /** Moves a cursor in all partitions, and creates it where it is missing. Its workers lose their claims. */
+  rewindTopic(topic: string, cursor: string, to: "oldest" | "end" | Date): Promise<topics.Rewound[]> {
+    return topics.rewindTopic(this.#transport, topic, cursor, to);
   }
 
   /** Returns a producer that sends each record to the partition of its key, as Kafka's Java client does. */
@@ -275,5 +316,10 @@ export class Quorate {
   /** Deletes a log with all its records; with an incarnation, only that one and no later one. */
   deleteLog(log: string, incarnation?: string): Promise<void> {
     return logs.deleteLog(this.#transport, log, incarnation);
+  }
+
+  /** For a call that covers one log. Its options are checked later, so they may be anything. */
+  #watching(log: string, instead: string, options?: { partition?: number }): Transport {
+    return this.#warnings.watch(this.#transport, log, instead, options?.partition);
   }
 }

@@ -1,5 +1,5 @@
 import { checkFields } from "./checks.js";
-import { call, callJson, logPath, type Request, segment, type Transport } from "./http.js";
+import { call, callJson, logPath, query, type Request, segment, type Transport } from "./http.js";
 import type { Content } from "./records.js";
 import { camel } from "./spelling.js";
 
@@ -64,11 +64,39 @@ export interface CursorSettings {
   hold?: Hold;
 }
 
+/** Which cursors to list. Set at most one of `logPrefix` and `topic`, and one of `cursorPrefix` and `cursor`. */
+export interface CursorQuery {
+  /** Only the logs whose names begin like this. */
+  logPrefix?: string;
+  /** Only the partitions of this topic. */
+  topic?: string;
+  /** Only the cursors whose names begin like this. */
+  cursorPrefix?: string;
+  /** Only the cursors with this name. */
+  cursor?: string;
+}
+
+/** A cursor, and the log that has it. */
+export interface ListedCursor extends Cursor {
+  log: string;
+}
+
 export function cursorPath(log: string, cursor: string): string {
   return `${logPath(log)}/cursors/${segment("cursor", cursor)}`;
 }
 
-export async function listCursors(transport: Transport, log: string): Promise<Cursor[]> {
+export async function* listCursors(transport: Transport, wanted: CursorQuery): AsyncGenerator<ListedCursor, void, void> {
+  checkFields("the options of listCursors", wanted, ["logPrefix", "topic", "cursorPrefix", "cursor"]);
+  const filter = { log_prefix: wanted.logPrefix, topic: wanted.topic, cursor_prefix: wanted.cursorPrefix, cursor: wanted.cursor };
+  let page: { cursors: unknown[]; next_page: string | null } | undefined;
+  do {
+    const request: Request = { method: "GET", path: `/v1/cursors${query({ ...filter, page: page?.next_page })}`, repeatable: true };
+    page = await callJson<NonNullable<typeof page>>(transport, request);
+    yield* page.cursors.map(toCursor) as ListedCursor[];
+  } while (page.next_page !== null);
+}
+
+export async function describeCursors(transport: Transport, log: string): Promise<Cursor[]> {
   const request: Request = { method: "GET", path: `${logPath(log)}/cursors`, repeatable: true };
   return (await callJson<{ cursors: unknown[] }>(transport, request)).cursors.map(toCursor);
 }

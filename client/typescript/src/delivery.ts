@@ -208,7 +208,8 @@ export class Delivery implements Iterable<DeliveredRecord> {
     offsets.forEach((offset) => { addOffset(done, offset); });
     const state = lease.nextState;
     const { leaseMs } = this.#source;
-    const acknowledgement = { ...lease.id, done, leaseMs, ...(state === undefined ? {} : { state }) };
+    // On an ordered cursor, the last span acknowledges all earlier ones.
+    const acknowledgement = { ...lease.id, done: lease.isOrdered ? done.slice(-1) : done, leaseMs, ...(state === undefined ? {} : { state }) };
     try {
       const appended = await this.#source.append(parts, acknowledgement);
       if (lease.nextState === state) {

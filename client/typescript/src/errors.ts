@@ -30,6 +30,8 @@ export interface Problem {
   key_base64?: string;
   /** The offset of that key's row. Missing if it has none. */
   key_offset?: number;
+  /** `PARTITIONED`: the write can't be applied to a topic with several partitions. */
+  reason?: string;
 }
 
 /** Why a call failed. The client has already retried everything that is safe to retry. */

@@ -10,6 +10,8 @@ interface Stream {
   headers?: Record<string, string>;
   /** Continue after the event with this id. */
   after?: string | undefined;
+  /** Each reconnection has the transport's timeout too. */
+  timesOut?: boolean;
   signal?: AbortSignal | undefined;
 }
 
@@ -22,7 +24,7 @@ export interface ServerEvent {
   resumedAfter?: string | undefined;
 }
 
-/** Yields the events of a stream. Once the first connection has worked, it reconnects without a time limit. */
+/** Yields the events of a stream. Once the first connection has worked, it reconnects, by default without a time limit. */
 export async function* serverEvents(transport: Transport, options: Stream): AsyncGenerator<ServerEvent, void, void> {
   const { path } = options;
   let id = options.after;
@@ -57,6 +59,9 @@ export async function* serverEvents(transport: Transport, options: Stream): Asyn
       error = transport.gateways.review(gateway, path, thrown);
     } finally {
       connection.close();
+    }
+    if (options.timesOut === true) {
+      deadline = Math.min(deadline, Date.now() + transport.timeoutMs);
     }
     const pause = backoff(attempt);
     if (Date.now() + pause >= deadline) {

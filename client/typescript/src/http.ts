@@ -40,6 +40,8 @@ export interface Transport {
   fetch: typeof fetch;
   /** Set for the calls of a worker. */
   outages?: Outages;
+  /** Gets the headers of each successful answer. */
+  onAnswer?: (headers: Headers) => void;
 }
 
 /** Sends a request until it is answered, is refused permanently, or times out. `read` gets the answer. */
@@ -83,9 +85,7 @@ export async function call<T>(
           deadline = Date.now() + pause + transport.timeoutMs + waitMs;
         }
         if (!error.problem.retryable || !safe || Date.now() + pause >= deadline) {
-          // A log looks for a duplicate before it compares epochs, so no earlier attempt was appended.
-          const cleared = request.deduplicated === true && error.kind === "FENCED";
-          throw doubtful && !cleared ? inDoubt(error, attempt + 1) : error;
+          throw doubtful && !provesNoEffect(request, error) ? inDoubt(error, attempt + 1) : error;
         }
         doubtful ||= error.effect !== "NONE";
         outages?.retrying(request, error);
@@ -97,6 +97,13 @@ export async function call<T>(
   } finally {
     outages?.finished(request);
   }
+}
+
+/** A log looks for a duplicate before it checks its epoch and its partitions, so no earlier attempt was appended. */
+function provesNoEffect(request: Request, error: QuorateError): boolean {
+  // With an idempotency key, the gateway decides about partitions without asking a log.
+  const isPartitioned = error.problem.reason === "PARTITIONED" && request.headers?.["Idempotency-Key"] === undefined;
+  return request.deduplicated === true && (error.kind === "FENCED" || isPartitioned);
 }
 
 /** A call with JSON in both directions. */
@@ -142,6 +149,7 @@ export class Connection {
     if (!response.ok) {
       throw await refusal(response);
     }
+    transport.onAnswer?.(response.headers);
     return response;
   }
 
@@ -180,6 +188,17 @@ export class Connection {
 /** The path of a log. */
 export function logPath(log: string): string {
   return `/v1/logs/${segment("log", log)}`;
+}
+
+/** The log of a topic's partition. Without a partition, it is the log of that name. */
+export function partitionLog(topic: string, partition: number | undefined): string {
+  if (partition === undefined || partition === 0) {
+    return topic;
+  }
+  if (!Number.isSafeInteger(partition) || partition < 0) {
+    throw invalid(`partition must be a whole number from 0 on, not the ${typeof partition} ${partition}`);
+  }
+  return `${topic}/${partition}`;
 }
 
 /** A name as a part of a path. */

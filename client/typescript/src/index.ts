@@ -12,6 +12,9 @@
  * - `progress.ts`, `job-clocks.ts`, `retry-delay.ts`: which jobs have begun, their time limits, and when they come again
  * - `lock-request.ts`, `lock.ts`, `lock-lease.ts`: taking a lock, holding it, and renewing it
  * - `topics.ts`, `topic-producer.ts`, `partitioner.ts`: the single calls for topics, and appending by key
+ * - `topic-reads.ts`, `partitioned-tables.ts`: reading all partitions, and letting the gateway find a key's partition
+ * - `warnings.ts`: telling a program that a call leaves out partitions or compacted records
+ * - `schedule.ts`: records that are appended later
  * - `topic-worker.ts`, `partition-worker.ts`, `topic-cursors.ts`: a worker that shares a topic's partitions with others
  * - `http.ts`: one request, its timeout, and whether to send it again
  * - `records.ts`, `errors.ts`, `checks.ts`, `spelling.ts`: data as programs see it and on the wire
@@ -30,7 +33,7 @@ export type {
 } from "./claims.js";
 export { Quorate } from "./client.js";
 export type { Options, ProducerOptions } from "./client.js";
-export type { Cursor, CursorJobs, CursorMode, CursorSettings, Hold, Place } from "./cursors.js";
+export type { Cursor, CursorJobs, CursorMode, CursorQuery, CursorSettings, Hold, ListedCursor, Place } from "./cursors.js";
 export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
@@ -45,11 +48,20 @@ export type { Content, Header, LogRecord, NewHeaders, NewRecord, RecordDetails, 
 export type { RetryDelay } from "./retry-delay.js";
 export type { DeletedRows, DeletePrefixOptions, Found, FoundMany, GetOptions, Row } from "./rows.js";
 export type { ScanOptions } from "./scan.js";
+export type { Schedule, Scheduled, ScheduleOptions } from "./schedule.js";
 export type { Table, WriteOptions } from "./table.js";
 export type { Span, State, TailedRecord, TailOptions } from "./tail.js";
 export type { Sent, TopicProducer } from "./topic-producer.js";
+export type {
+  TailedTopicRecord,
+  TopicReadOptions,
+  TopicRecord,
+  TopicRow,
+  TopicScanOptions,
+  TopicTailOptions,
+} from "./topic-reads.js";
 export type { TopicWorker, TopicWorkerOptions } from "./topic-worker.js";
-export type { ConsumerGroup, Partition, Topic, Topics, TopicSettings, TopicSummary } from "./topics.js";
+export type { ConsumerGroup, Partition, Rewound, Topic, Topics, TopicSettings, TopicSummary } from "./topics.js";
 export type { Worker } from "./worker.js";
 export type { WorkerOptions } from "./worker-options.js";
 export type { Producer } from "./writer.js";

@@ -4,7 +4,7 @@ import type { Delivery } from "./delivery.js";
 import { isKind, QuorateError } from "./errors.js";
 import { callJson, type Request, sleep, type Transport } from "./http.js";
 import { ensureCursor } from "./topic-cursors.js";
-import { countPartitions, route } from "./topics.js";
+import { countPartitions, type Route, route } from "./topics.js";
 import type { Turns } from "./turns.js";
 import type { Share, Worker } from "./worker.js";
 
@@ -44,7 +44,7 @@ export class PartitionWorker {
   readonly #stopping = new AbortController();
   readonly #asking: Promise<void>;
   /** Set once the partition and its cursor exist. */
-  #log: string | undefined;
+  #route: Route | undefined;
   /** Aborted when the partition is revoked. */
   #assignment: AbortController | undefined;
   #working: Promise<void> | undefined;
@@ -64,9 +64,9 @@ export class PartitionWorker {
   /** After {@link stop}: sends the last acknowledgements, and leaves the partition to the other workers. */
   async close(): Promise<void> {
     await Promise.all([this.worker?.close(), this.#asking, this.#working]);
-    if (this.#log !== undefined) {
+    if (this.#route !== undefined) {
       // If this fails, the leader forgets the worker a few seconds later.
-      await this.#ask(this.#log, true).catch(() => undefined);
+      await this.#ask(this.#route.log, true).catch(() => undefined);
     }
   }
 
@@ -87,18 +87,18 @@ export class PartitionWorker {
   async #follow(): Promise<void> {
     const { transport, topic, cursor, failed } = this.#member;
     const { signal } = this.#stopping;
-    let log = this.#log;
-    if (log === undefined) {
-      ({ log } = await route(transport, topic, this.partition, signal));
-      await ensureCursor(transport, log, cursor, "oldest", signal);
-      this.#log = log;
+    let found = this.#route;
+    if (found === undefined) {
+      found = await route(transport, topic, this.partition, signal);
+      await ensureCursor(transport, found, cursor, "oldest", signal);
+      this.#route = found;
       transport.outages?.finished(this);
     }
-    if (!(await this.#ask(log, false))) {
+    if (!(await this.#ask(found.log, false))) {
       this.#assignment?.abort();
     } else if (this.worker === undefined && !signal.aborted) {
       this.#assignment = new AbortController();
-      this.#working = this.#work(log, this.#assignment.signal)
+      this.#working = this.#work(found, this.#assignment.signal)
         .catch((error: unknown) => this.#recover(error))
         .catch(failed)
         .finally(() => { this.worker = undefined; });
@@ -115,7 +115,7 @@ export class PartitionWorker {
     // This fails if the whole topic was deleted.
     await countPartitions(transport, topic);
     this.#wasLost = true;
-    this.#log = undefined;
+    this.#route = undefined;
     this.#assignment?.abort();
     transport.outages?.retrying(this, error);
   }
@@ -138,9 +138,10 @@ export class PartitionWorker {
   }
 
   /** Delivers the partition's records, one delivery at a time, until it is revoked. Then hands it over. */
-  async #work(log: string, revoked: AbortSignal): Promise<void> {
+  async #work({ log, compacted }: Route, revoked: AbortSignal): Promise<void> {
     const size = new ClaimSize();
-    const worker = this.#member.open(log, { partition: this.partition, size, turns: this.#member.turns }, this.#stopping.signal);
+    const share = { partition: this.partition, compacted: compacted === true, size, turns: this.#member.turns };
+    const worker = this.#member.open(log, share, this.#stopping.signal);
     this.worker = worker;
     const stop = (): void => { worker.stop(); };
     try {

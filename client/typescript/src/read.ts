@@ -1,7 +1,7 @@
 import { bookmarkAt } from "./append.js";
 import { checkFields } from "./checks.js";
 import { invalid } from "./errors.js";
-import { call, defined, logPath, query, type Request, type Transport } from "./http.js";
+import { call, defined, logPath, partitionLog, query, type Request, type Transport } from "./http.js";
 import { decode, type LogRecord, type WireRecord } from "./records.js";
 
 /** Where a read or a tail starts. At most one of `from`, `last` and `since` can be set. */
@@ -14,9 +14,13 @@ export interface Start {
   since?: Date | number | string;
   /** What to do if the next records were trimmed: fail with `TRIMMED` (the default), or continue after them. */
   onTrimmed?: "fail" | "skip";
+  /** Use this partition of the topic. */
+  partition?: number;
+  /** In a table, include the old records that compaction has kept. Their offsets have gaps. */
+  compacted?: boolean;
 }
 
-export const START = ["from", "last", "since", "onTrimmed"] as const;
+export const START = ["from", "last", "since", "onTrimmed", "partition", "compacted"] as const;
 
 /** What to read. The default start is the oldest record. */
 export interface ReadOptions extends Start {
@@ -61,18 +65,23 @@ export interface LogState {
 
 /** The parameters that reads and tails have in common. */
 export function readParameters(options: Start & Freshness): Record<string, string> {
-  const { from, last, since, onTrimmed, maxStalenessMs, bookmark } = options;
-  if (since instanceof Date && Number.isNaN(since.getTime())) {
-    throw invalid("since is an invalid Date");
-  }
+  const { from, last, since, onTrimmed, compacted, maxStalenessMs, bookmark } = options;
   return defined({
     from,
     last,
-    since: since instanceof Date ? since.getTime() : since,
+    since: timeParameter("since", since),
+    compacted: compacted === true ? "true" : undefined,
     on_trimmed: onTrimmed === "fail" ? undefined : onTrimmed,
     max_staleness: typeof maxStalenessMs === "number" ? `${maxStalenessMs}ms` : maxStalenessMs,
     bookmark,
   });
+}
+
+export function timeParameter(name: string, time: Start["since"]): string | undefined {
+  if (time instanceof Date && Number.isNaN(time.getTime())) {
+    throw invalid(`${name} is an invalid Date`);
+  }
+  return (time instanceof Date ? time.getTime() : time)?.toString();
 }
 
 export async function read(transport: Transport, log: string, options: ReadOptions): Promise<Page> {
@@ -81,7 +90,7 @@ export async function read(transport: Transport, log: string, options: ReadOptio
   const wait = options.waitMs === undefined ? undefined : `${options.waitMs}ms`;
   const request: Request = {
     method: "GET",
-    path: `${logPath(log)}/records${query({ ...readParameters(options), limit: options.limit, wait })}`,
+    path: `${logPath(partitionLog(log, options.partition))}/records${query({ ...readParameters(options), limit: options.limit, wait })}`,
     headers: defined({ "Quorate-Position": options.position, "Quorate-Incarnation": options.incarnation }),
     repeatable: true,
     waitMs: options.waitMs ?? 0,

@@ -68,6 +68,7 @@ export interface WireRecord {
   null_value?: boolean;
   record_timestamp_ms?: number;
   ttl_ms?: number;
+  partition?: number;
 }
 
 /**
@@ -120,7 +121,7 @@ function encode(record: unknown): string | object {
   }
   // A record that was read can be appended as it is, and gets a new offset and time.
   const wasRead = typeof record["offset"] === "number" && typeof record["timestampMs"] === "number";
-  const ignored = wasRead ? ["offset", "timestampMs", "id", "deliveries"] : [];
+  const ignored = wasRead ? ["offset", "timestampMs", "id", "deliveries", "partition"] : [];
   checkFields("a record", record, ["value", "key", "headers", "deleted", "nullValue", "recordTimestampMs", "ttlMs", ...ignored], advice);
   const { value, key, headers, deleted = false, recordTimestampMs, ttlMs } = record;
   if (typeof deleted !== "boolean") {
@@ -216,10 +217,13 @@ export function field(name: string, content: unknown, what = `the ${name}`): Rec
 
 /** A record from the gateway's JSON. */
 export function decode(record: WireRecord): LogRecord {
+  return { offset: record.offset, timestampMs: record.timestamp_ms, ...decodeContents(record) };
+}
+
+/** The same without its place in a log. */
+export function decodeContents(record: WireRecord): Omit<LogRecord, "offset" | "timestampMs"> {
   const key = content(record.key, record.key_base64);
   return {
-    offset: record.offset,
-    timestampMs: record.timestamp_ms,
     value: content(record.value, record.value_base64) ?? "",
     ...(key === undefined ? {} : { key }),
     headers: (record.headers ?? []).map((header) => ({

@@ -1,6 +1,6 @@
 import { type AppendOptions, conditionHeaders } from "./append.js";
 import { invalid, isKind } from "./errors.js";
-import { call, defined, logPath, query, type Request, type Transport, withJson } from "./http.js";
+import { call, defined, logPath, partitionLog, query, type Request, type Transport, withJson } from "./http.js";
 import { type LogState, logState, readParameters, type ReadOptions } from "./read.js";
 import { type Content, decode, field, type LogRecord, type Ttl, type WireRecord } from "./records.js";
 
@@ -73,7 +73,8 @@ export function keyQuery(keys: Record<string, Content | undefined>, others: Para
 
 export function decodeRow(row: WireRecord): Row {
   const ttlMs = row.ttl_ms === 0 ? "never" : row.ttl_ms;
-  return { ...(decode(row) as Row), ...(ttlMs === undefined ? {} : { ttlMs }) };
+  const { partition } = row;
+  return { ...(decode(row) as Row), ...(ttlMs === undefined ? {} : { ttlMs }), ...(partition === undefined ? {} : { partition }) };
 }
 
 export function readHeaders({ position, incarnation }: GetOptions): Record<string, string> {
@@ -84,34 +85,35 @@ export function readRequest(method: "GET" | "POST", path: string, options: GetOp
   return { method, path, headers: readHeaders(options), repeatable: true, readOnly: true, signal: options.signal };
 }
 
-/**
- * A `Table` is one log, as in the other SDKs. Without `partition`, the gateway would search a whole topic of this name,
- * and return offsets and ages that don't apply to the log that writes and caches use.
- */
-const ONE_LOG = { partition: 0 };
+/** The table that a call is about. Without a partition, the gateway searches all. */
+export interface Target {
+  table: string;
+  partition: number | undefined;
+}
 
-export function lookUp(transport: Transport, table: string, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
+export function lookUp(transport: Transport, target: Target, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
   checkKeys(keys);
   const body = { keys: keys.map((key) => field("key", key)) };
-  const ask = (scope: Partial<typeof ONE_LOG>): Promise<FoundMany> => {
-    const request = readRequest("POST", `${logPath(table)}/lookups${query({ ...readParameters(options), ...scope })}`, options);
+  const ask = ({ table, partition }: Target): Promise<FoundMany> => {
+    const request = readRequest("POST", `${logPath(table)}/lookups${query({ ...readParameters(options), partition })}`, options);
     return call(transport, withJson(request, body), async (response) => {
       const { rows } = (await response.json()) as { rows: WireRecord[] };
       return { rows: rows.map(decodeRow), ...logState(response.headers) };
     });
   };
-  return ask(ONE_LOG).catch((error: unknown) => {
+  return ask(target).catch((error: unknown) => {
     // A gateway before 0.9.0 always uses one log.
     if (isKind(error, "INVALID") && error.message.includes('unknown parameter "partition"')) {
-      return ask({});
+      return ask({ table: partitionLog(target.table, target.partition), partition: undefined });
     }
     throw error;
   });
 }
 
-export function deletePrefix(transport: Transport, table: string, prefix: Content, options: DeletePrefixOptions): Promise<DeletedRows> {
+export function deletePrefix(transport: Transport, target: Target, prefix: Content, options: DeletePrefixOptions): Promise<DeletedRows> {
+  const { table, partition } = target;
   const { ack, signal } = options;
-  const parameters = prefix.length === 0 ? query({ ...ONE_LOG, ack, all: "true" }) : keyQuery({ prefix }, { ...ONE_LOG, ack });
+  const parameters = prefix.length === 0 ? query({ partition, ack, all: "true" }) : keyQuery({ prefix }, { partition, ack });
   const path = `${logPath(table)}/rows${parameters}`;
   const request: Request = { method: "DELETE", path, headers: conditionHeaders(options), repeatable: true, signal };
   return call(transport, request, async (response) => {

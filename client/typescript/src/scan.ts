@@ -1,6 +1,6 @@
 import { failure, type Problem, QuorateError } from "./errors.js";
 import { events } from "./events.js";
-import { call, classify, type Connection, logPath, type Request, type Transport } from "./http.js";
+import { call, classify, type Connection, type Request, type Transport } from "./http.js";
 import { logState, readParameters } from "./read.js";
 import type { Content, WireRecord } from "./records.js";
 import { decodeRow, type GetOptions, keyQuery, readRequest, type Row } from "./rows.js";
@@ -20,6 +20,8 @@ export interface ScanOptions extends GetOptions {
   keysOnly?: boolean;
 }
 
+export const RANGE = ["prefix", "fromKey", "toKey", "limit", "reverse", "keysOnly"] as const;
+
 interface Stream {
   response: Response;
   connection: Connection;
@@ -34,12 +36,15 @@ interface Page {
 /** A stream that is silent for this long counts as broken. */
 const SILENCE_MS = 30_000;
 
-/** Asks for all rows in one stream. A gateway before 0.9.0 sends pages instead, which must all show the same state. */
-export async function* scan(transport: Transport, table: string, options: ScanOptions): AsyncGenerator<Row, void, void> {
+/**
+ * Asks for all rows of the log or topic at `path` in one stream. A gateway before 0.9.0 sends pages instead, which must
+ * all show the same state.
+ */
+export async function* scan(transport: Transport, path: string, options: ScanOptions): AsyncGenerator<Row, void, void> {
   let left = options.limit ?? Infinity;
   let last: Page | undefined;
   do {
-    const request = scanRequest(table, { ...options, limit: left }, last?.next_page);
+    const request = scanRequest(path, { ...options, limit: left }, last?.next_page);
     const answer = await call(transport, request, open);
     const bookmark = "rows" in answer ? answer.bookmark : logState(answer.response.headers).bookmark;
     if (last !== undefined && bookmark !== last.bookmark) {
@@ -58,12 +63,12 @@ export async function* scan(transport: Transport, table: string, options: ScanOp
   } while (last.next_page !== null && left > 0);
 }
 
-function scanRequest(table: string, options: ScanOptions, page: string | null | undefined): Request {
+function scanRequest(path: string, options: ScanOptions, page: string | null | undefined): Request {
   const flag = (value: boolean | undefined): string | undefined => (value === undefined || !value ? undefined : String(value));
   const keys = { prefix: options.prefix, from_key: options.fromKey, to_key: options.toKey };
   const limit = options.limit === Infinity ? undefined : options.limit;
   const others = { ...readParameters(options), limit, page, reverse: flag(options.reverse), keys_only: flag(options.keysOnly) };
-  const request = readRequest("GET", `${logPath(table)}/rows${keyQuery(keys, others)}`, options);
+  const request = readRequest("GET", `${path}/rows${keyQuery(keys, others)}`, options);
   return { ...request, headers: { ...request.headers, Accept: "text/event-stream, application/json" } };
 }
 

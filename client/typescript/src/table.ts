@@ -4,7 +4,7 @@ import { Cache, type CacheOptions } from "./cache.js";
 import { checkFields } from "./checks.js";
 import { invalid } from "./errors.js";
 import { type Change, follow, type FollowOptions } from "./follow.js";
-import type { Transport } from "./http.js";
+import { logPath, partitionLog, type Transport } from "./http.js";
 import type { Content, NewHeaders, Ttl, Value } from "./records.js";
 import {
   checkKey,
@@ -17,8 +17,9 @@ import {
   type GetOptions,
   lookUp,
   type Row,
+  type Target,
 } from "./rows.js";
-import { scan, type ScanOptions } from "./scan.js";
+import { RANGE, scan, type ScanOptions } from "./scan.js";
 
 /** Settings of a put or a delete. If a condition on the key does not hold, it fails with `KEY_MISMATCH`. */
 export interface WriteOptions extends AppendOptions {
@@ -45,28 +46,36 @@ export interface WriteOptions extends AppendOptions {
  * const { row } = await users.get("ada");
  * await users.put("ada", { visits: 1 }, { ifOffset: row?.offset ?? null });
  * ```
+ *
+ * In a topic with several partitions, gets and writes find each key's partition. Scans, followers and caches cover
+ * partition 0, or the one that the handle names.
  */
 export class Table {
   readonly #transport: Transport;
   readonly #atomic: AtomicAppends;
+  readonly #target: Target;
+  /** The log that scans, followers and caches use. */
+  readonly #log: string;
 
   /** Use {@link Quorate.table}. */
-  constructor(transport: Transport, atomic: AtomicAppends, readonly name: string) {
+  constructor(transport: Transport, atomic: AtomicAppends, readonly name: string, partition?: number) {
     this.#transport = transport;
     this.#atomic = atomic;
+    this.#target = { table: name, partition };
+    this.#log = partitionLog(name, partition);
   }
 
   /** Returns the row of a key, if it has one. */
   async get(key: Content, options: GetOptions = {}): Promise<Found> {
     checkFields("the options of get", options, GET_OPTIONS);
-    const { rows, ...state } = await lookUp(this.#transport, this.name, [key], options);
+    const { rows, ...state } = await this.#lookUp([key], options);
     return { row: rows[0], ...state };
   }
 
-  /** Returns the rows of up to 1000 keys, all from one state. */
+  /** Returns the rows of up to 1000 keys, from one state of each partition. */
   async getMany(keys: readonly Content[], options: GetOptions = {}): Promise<FoundMany> {
     checkFields("the options of getMany", options, GET_OPTIONS);
-    return lookUp(this.#transport, this.name, keys, options);
+    return this.#lookUp(keys, options);
   }
 
   /**
@@ -89,7 +98,7 @@ export class Table {
   async deletePrefix(prefix: Content, options: DeletePrefixOptions = {}): Promise<DeletedRows> {
     checkFields("the options of deletePrefix", options, ["writerEpoch", "incarnation", "ack", "signal"]);
     checkKey(prefix);
-    return deletePrefix(this.#transport, this.name, prefix, { ...options, ack: options.ack ?? this.#atomic.defaults.ack ?? "quorum" });
+    return deletePrefix(this.#transport, this.#target, prefix, { ...options, ack: options.ack ?? this.#atomic.defaults.ack ?? "quorum" });
   }
 
   /**
@@ -97,8 +106,8 @@ export class Table {
    * So a scan that breaks is not resumed: it throws a retryable error.
    */
   scan(options: ScanOptions = {}): AsyncGenerator<Row, void, void> {
-    checkFields("the options of scan", options, [...GET_OPTIONS, "prefix", "fromKey", "toKey", "limit", "reverse", "keysOnly"]);
-    return scan(this.#transport, this.name, options);
+    checkFields("the options of scan", options, [...GET_OPTIONS, ...RANGE]);
+    return scan(this.#transport, logPath(this.#log), options);
   }
 
   /**
@@ -107,12 +116,19 @@ export class Table {
    */
   follow(options: FollowOptions = {}): AsyncGenerator<Change, void, void> {
     checkFields("the options of follow", options, [...GET_OPTIONS, "prefix"]);
-    return follow(this.#transport, this.name, options);
+    return follow(this.#transport, this.#log, options);
   }
 
   /** Loads the rows into memory, and keeps them current. */
   cached(options: CacheOptions = {}): Promise<Cache> {
-    return Cache.open(this.#transport, this.name, options);
+    return Cache.open(this.#transport, this.#log, options);
+  }
+
+  #lookUp(keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
+    if (this.#target.partition === undefined) {
+      return this.#atomic.tables.lookUp(this.#transport, this.name, keys, options);
+    }
+    return lookUp(this.#transport, this.#target, keys, options);
   }
 
   async #write(
@@ -124,7 +140,9 @@ export class Table {
     checkFields(`the options of ${what}`, options, ["ifOffset", "ifAbsent", "ifPresent", "ttlMs", "headers", ...CONDITIONS, ...step]);
     checkKey(record.key);
     const records = { ...record, ...pick(options, ["headers", "ttlMs"]) };
-    const part = { log: this.name, records, table: true, keys: conditions(record.key, options), ...pick(options, CONDITIONS) };
+    const { partition } = this.#target;
+    const where = { log: this.name, table: true, ...(partition === undefined ? {} : { partition }) };
+    const part = { ...where, records, keys: conditions(record.key, options), ...pick(options, CONDITIONS) };
     const [appended] = await this.#atomic.append(this.#transport, [part], pick(options, step));
     return appended as Appended;
   }

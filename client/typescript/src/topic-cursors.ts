@@ -5,7 +5,7 @@ import { describeCursor } from "./cursors.js";
 import { invalid, isKind, QuorateError } from "./errors.js";
 import type { Transport } from "./http.js";
 import { encodeAll } from "./records.js";
-import { route } from "./topics.js";
+import { type Route, route } from "./topics.js";
 
 /** Calls in flight while the cursors of a new group are created. */
 const CONCURRENCY = 32;
@@ -30,7 +30,7 @@ async function hasCursor(transport: Transport, log: string, cursor: string, sign
 /** Creates a partition's cursor if it is missing. A claim does that, because it needs only the permission to read. */
 export async function ensureCursor(
   transport: Transport,
-  log: string,
+  { log, compacted }: Route,
   cursor: string,
   start: "oldest" | "end",
   signal?: AbortSignal,
@@ -38,7 +38,8 @@ export async function ensureCursor(
   if (await hasCursor(transport, log, cursor, signal)) {
     return;
   }
-  const claimed = await claim(transport, log, cursor, { create: { start }, maxRecords: 1, leaseMs: CREATION_LEASE_MS });
+  const options = { create: { start }, compacted: compacted === true, maxRecords: 1, leaseMs: CREATION_LEASE_MS };
+  const claimed = await claim(transport, log, cursor, options);
   if (claimed.claim !== null) {
     const release = { claim: claimed.claim, incarnation: claimed.incarnation, release: true, untriedFrom: 0 };
     await acknowledge(transport, log, cursor, release).catch((error: unknown) => {
@@ -57,11 +58,11 @@ export async function startAtEnd(transport: Transport, topic: string, cursor: st
   let next = 1;
   const create = async (): Promise<void> => {
     while (next < partitions) {
-      await ensureCursor(transport, (await route(transport, topic, next++)).log, cursor, "end");
+      await ensureCursor(transport, await route(transport, topic, next++), cursor, "end");
     }
   };
   await Promise.all(Array.from({ length: CONCURRENCY }, create));
-  await ensureCursor(transport, topic, cursor, "end");
+  await ensureCursor(transport, await route(transport, topic, 0), cursor, "end");
 }
 
 /** Refuses a dead-letter log that can't take the topic's records. It changes nothing. */

@@ -13,7 +13,7 @@ import { Worker } from "./worker.js";
 import { checkOptions, type WorkerOptions } from "./worker-options.js";
 
 /** Settings of a topic's worker. Its dead-letter log may be in any group. */
-export interface TopicWorkerOptions extends Omit<WorkerOptions, "shared" | "start" | "onFull"> {
+export interface TopicWorkerOptions extends Omit<WorkerOptions, "shared" | "partition" | "start" | "onFull"> {
   /** Where a new group starts. Default: `"oldest"`. Partitions that are added later start at their oldest record. */
   start?: "oldest" | "end";
 }
@@ -67,11 +67,14 @@ export class TopicWorker implements AsyncIterable<Delivery> {
     cursor: string,
     options: TopicWorkerOptions,
   ): Promise<TopicWorker> {
-    const { shared, start = "oldest", deadLetter, signal } = options as WorkerOptions;
+    const { shared, partition, start = "oldest", deadLetter, signal } = options as WorkerOptions;
     checkOptions(options);
     cursorPath(topic, cursor);
     if (shared === true) {
       throw invalid("a shared cursor keeps no order; the workers of a topic share its partitions");
+    }
+    if (partition !== undefined) {
+      throw invalid("the workers of a topic share its partitions; to work on one partition, use consume");
     }
     if (start !== "oldest" && start !== "end") {
       throw invalid('the workers of a topic start at "oldest" or "end"; an offset belongs to one partition');

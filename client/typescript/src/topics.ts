@@ -1,7 +1,9 @@
-import { checkFields } from "./checks.js";
+import { checkFields, typeName } from "./checks.js";
 import { type Cursor, toCursor } from "./cursors.js";
+import { invalid } from "./errors.js";
 import { call, callJson, query, type Request, segment, type Transport } from "./http.js";
 import { type Log, toLog, type WireLog } from "./logs.js";
+import { timeParameter } from "./read.js";
 import { camel } from "./spelling.js";
 
 /** How often producers and workers check whether their topic has grown. */
@@ -13,6 +15,8 @@ export interface TopicSettings {
   partitions?: number;
   /** By Kafka's names, such as `retention.ms`. A missing one stays as it is; `null` gives it its default. */
   settings?: Record<string, string | number | boolean | null>;
+  /** Only for `putTopic`: a new topic begins with the cluster's defaults, which may delete records. */
+  defaults?: boolean;
 }
 
 /** A topic, with the totals of those partitions that are known. Any log is a topic of at least one partition. */
@@ -53,6 +57,8 @@ export interface ConsumerGroup {
 /** A description of a topic. */
 export interface Topic extends TopicSummary {
   settings: Record<string, string>;
+  /** The settings in which some partitions differ from the first, each as a sentence. Missing if there are none. */
+  differences?: string[];
   partitions: Partition[];
   consumerGroups: ConsumerGroup[];
   /** The partitions that the lag leaves out. */
@@ -72,9 +78,17 @@ export interface Topics {
 export interface Route {
   log: string;
   incarnation: string;
+  /** It is a table, and the gateway can deliver the records that compaction has kept. */
+  compacted?: true;
 }
 
-function topicPath(topic: string): string {
+/** Where a cursor continues in a partition. */
+export interface Rewound {
+  partition: number;
+  offset: number;
+}
+
+export function topicPath(topic: string): string {
   return `/v1/topics/${segment("topic", topic)}`;
 }
 
@@ -92,12 +106,21 @@ export async function changeTopic(
   topic: string,
   settings: TopicSettings,
 ): Promise<Topic> {
-  checkFields("the settings of a topic", settings, ["partitions", "settings"]);
+  checkFields("the settings of a topic", settings, ["partitions", "settings", "defaults"]);
   return toTopic(await callJson(transport, { method, path: topicPath(topic), repeatable: true }, settings));
 }
 
 export async function deleteTopic(transport: Transport, topic: string): Promise<void> {
   await call(transport, { method: "DELETE", path: topicPath(topic), repeatable: false }, () => Promise.resolve());
+}
+
+export async function rewindTopic(transport: Transport, topic: string, cursor: string, to: "oldest" | "end" | Date): Promise<Rewound[]> {
+  if (to !== "oldest" && to !== "end" && typeName(to) !== "Date") {
+    throw invalid('the cursor of a topic can be moved to "oldest", "end" or a Date; an offset belongs to one partition');
+  }
+  const body = typeof to === "string" ? { to } : { since: timeParameter("the time", to) };
+  const request: Request = { method: "PUT", path: `${topicPath(topic)}/cursors/${segment("cursor", cursor)}`, repeatable: true };
+  return (await callJson<{ partitions: Rewound[] }>(transport, request, body)).partitions;
 }
 
 export async function countPartitions(transport: Transport, topic: string, signal?: AbortSignal): Promise<number> {

@@ -8,6 +8,8 @@ import { checkRetryDelay, type RetryDelay } from "./retry-delay.js";
 export interface WorkerOptions {
   /** Share the records with other workers. By default, one worker at a time gets all of them in order. */
   shared?: boolean;
+  /** Use this partition of the topic. */
+  partition?: number;
   /** Where a new cursor starts. Default: `"oldest"`. */
   start?: Place;
   /** The worker's name in the cursor's description. At most 64 bytes. */
@@ -51,7 +53,7 @@ export interface WorkerOptions {
 const CALLBACKS = ["onJobTimeout", "onFull", "onDeadLetter", "onOutage", "onLost", "onMissed"] as const;
 
 export function checkOptions(options: WorkerOptions): void {
-  const known = ["shared", "start", "worker", "leaseMs", "maxRecords", "deadLetter", "retryDelay", "jobTimeoutMs"] as const;
+  const known = ["shared", "partition", "start", "worker", "leaseMs", "maxRecords", "deadLetter", "retryDelay", "jobTimeoutMs"] as const;
   checkFields("the options of consume", options, [...known, ...CALLBACKS, "signal"]);
   if (options.retryDelay !== undefined) {
     checkRetryDelay(options.retryDelay);

@@ -12,11 +12,11 @@ import {
 } from "./claims.js";
 import { Delivery, type Failed, type Source } from "./delivery.js";
 import { isKind, QuorateError } from "./errors.js";
-import { sleep, type Transport } from "./http.js";
+import { partitionLog, sleep, type Transport } from "./http.js";
 import { type Holder, isLoss, Lease } from "./lease.js";
 import { MissedRecords } from "./missed.js";
 import { Outages } from "./outages.js";
-import { read, type ReadOptions } from "./read.js";
+import { type Page, read, type ReadOptions } from "./read.js";
 import type { Content } from "./records.js";
 import type { Turn, Turns } from "./turns.js";
 import { checkOptions, type WorkerOptions } from "./worker-options.js";
@@ -42,6 +42,8 @@ const HANDOVER_MS = 500;
 /** The partition of a topic that a worker serves. */
 export interface Share {
   partition: number;
+  /** Its records include those that compaction has kept, so their offsets have gaps. */
+  compacted: boolean;
   /** Limits its deliveries, so that neither the other partitions nor a handover wait for long. */
   size: ClaimSize;
   /** Set if attempts are limited. */
@@ -108,7 +110,7 @@ export class Worker implements AsyncIterable<Delivery> {
     };
     this.#source = {
       log,
-      partition: share?.partition ?? 0,
+      partition: share?.partition ?? options.partition ?? 0,
       leaseMs: this.#leaseMs,
       attempts: options.deadLetter?.attempts ?? Infinity,
       backsOff: options.retryDelay !== undefined,
@@ -130,7 +132,7 @@ export class Worker implements AsyncIterable<Delivery> {
   ): Promise<Worker> {
     checkOptions(options);
     const { shared, start = "oldest", signal } = options;
-    const worker = new Worker(transport, atomic, log, cursor, options);
+    const worker = new Worker(transport, atomic, partitionLog(log, options.partition), cursor, options);
     const create = { mode: shared === true ? "shared" : "ordered", start } as const;
     worker.#deliveries = worker.#run(await worker.#claim({ create, ...(signal && { signal }) }));
     worker.#outages.unlimited = !worker.#stopping.signal.aborted;
@@ -292,6 +294,7 @@ export class Worker implements AsyncIterable<Delivery> {
       ...how,
       attempt: this.#attempt,
       leaseMs: this.#leaseMs,
+      compacted: this.#share?.compacted ?? false,
       ...(worker === undefined ? {} : { worker }),
       ...(maxRecords === undefined ? {} : { maxRecords }),
       // The gateway would move records in one step, which needs both logs in one group.
@@ -360,23 +363,30 @@ export class Worker implements AsyncIterable<Delivery> {
 
   async *#ordered(lease: Lease, claimed: Claimed): AsyncGenerator<Delivery, void, void> {
     const { fromOffset = claimed.nextOffset, deliveries = 1 } = claimed.handed[0] ?? {};
-    const suspectsEnd = deliveries > 1 && deliveries >= this.#source.attempts ? fromOffset + SUSPECTS : 0;
+    const isLastAttempt = deliveries > 1 && deliveries >= this.#source.attempts;
+    const firstOffset = this.#share?.compacted === true ? (claimed.records[0]?.offset ?? fromOffset) : fromOffset;
+    const suspectsEnd = isLastAttempt ? firstOffset + SUSPECTS : 0;
     let next = Math.max(fromOffset, claimed.missed?.toOffset ?? 0, ...claimed.deadLetters.map(({ offset }) => offset + 1));
     let { records } = claimed;
+    // Later gaps are due to compaction, and hide no record that the worker should have had.
+    let trimmedTo = this.#share?.compacted === true ? next : Infinity;
     while (!lease.over.aborted) {
       const [first] = records;
       if (first === undefined) {
         const { maxRecords } = this.#options;
         const page = await this.#read(lease, { from: next, waitMs: WAIT_MS, ...(maxRecords && { limit: maxRecords }) });
-        records = page.map((record) => ({ ...record, deliveries: record.offset === fromOffset ? deliveries : 1 }));
+        trimmedTo = this.#share?.compacted === true ? page.startOffset : Infinity;
+        // The claim counts the deliveries of its first record, which may come after a compacted gap.
+        const counted = next === fromOffset && trimmedTo <= next ? page.records[0]?.offset : fromOffset;
+        records = page.records.map((record) => ({ ...record, deliveries: record.offset === counted ? deliveries : 1 }));
         continue;
       }
-      if (first.offset > next) {
-        this.#missed.skipped(next, first.offset);
+      if (Math.min(first.offset, trimmedTo) > next) {
+        this.#missed.skipped(next, Math.min(first.offset, trimmedTo));
       }
       const most = this.#options.maxRecords ?? this.#share?.size.size ?? records.length;
       const taken = records.splice(0, first.offset < suspectsEnd ? 1 : most);
-      next = first.offset + taken.length;
+      next = (taken.at(-1) ?? first).offset + 1;
       yield* this.#deliver(lease, taken);
       if (next < suspectsEnd) {
         await lease.flush();
@@ -400,7 +410,7 @@ export class Worker implements AsyncIterable<Delivery> {
         if (delivered.has(from) || !lease.holds(from)) {
           continue;
         }
-        const page = await this.#read(lease, { from, limit: end - from });
+        const { records: page } = await this.#read(lease, { from, limit: end - from });
         for (let trimmed = from; trimmed < Math.min(page[0]?.offset ?? end, end); trimmed++) {
           // The next claim reports it as missed.
           lease.giveBack(trimmed, 0);
@@ -434,7 +444,7 @@ export class Worker implements AsyncIterable<Delivery> {
   }
 
   /** Reads records of a claim. Returns none if the claim ends first. */
-  async #read(lease: Lease, options: ReadOptions): Promise<Omit<DeliveredRecord, "deliveries">[]> {
+  async #read(lease: Lease, options: ReadOptions): Promise<Pick<Page, "records" | "startOffset">> {
     const stopping = this.#stopping.signal;
     stopping.throwIfAborted();
     const either = new AbortController();
@@ -443,13 +453,13 @@ export class Worker implements AsyncIterable<Delivery> {
     try {
       const { incarnation } = lease.id;
       const how = { ...options, incarnation, onTrimmed: "skip", maxStalenessMs: 0, signal: either.signal } as const;
-      return (await read(this.#transport, this.#log, how)).records;
+      return await read(this.#transport, this.#log, { ...how, compacted: this.#share?.compacted ?? false });
     } catch (error) {
       if (!either.signal.aborted) {
         throw error;
       }
       stopping.throwIfAborted();
-      return [];
+      return { records: [], startOffset: 0 };
     } finally {
       [stopping, lease.over].forEach((signal) => { signal.removeEventListener("abort", abort); });
     }

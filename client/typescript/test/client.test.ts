@@ -13,8 +13,10 @@ import { unreliable } from "./network.js";
 import { programs } from "./programs.js";
 import { queue } from "./queue.js";
 import { RealGateway } from "./real.js";
+import { schedules } from "./schedules.js";
 import { tables } from "./tables.js";
 import { topics } from "./topics.js";
+import { wholeTopics } from "./whole-topics.js";
 import { workers } from "./workers.js";
 
 const binaries = process.env["QUORATE_BIN_DIR"] ?? "";
@@ -39,6 +41,8 @@ for (const kind of ["fake", "real"] as const) {
       locks(real);
       queue(real);
       topics(real);
+      wholeTopics(real);
+      schedules(real);
     }
     suite(quorate, url, network, kind === "real" ? () => real.replaceLeader() : () => Promise.resolve());
   });

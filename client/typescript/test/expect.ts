@@ -14,6 +14,17 @@ export async function rejects(work: Promise<unknown>, kind: string, effect = "NO
   return error;
 }
 
+/** The first items, by default all of them. */
+export async function collect<T>(items: AsyncIterable<T>, count = Infinity): Promise<T[]> {
+  const all: T[] = [];
+  for await (const item of items) {
+    if (all.push(item) === count) {
+      break;
+    }
+  }
+  return all;
+}
+
 /** Waits for a condition, for at most two minutes. */
 export async function until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
   const deadline = Date.now() + 120_000;

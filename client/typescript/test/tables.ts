@@ -58,17 +58,6 @@ export function tables(real: RealGateway): void {
     assert.deepEqual((await table.getMany(["..", "missing", ""])).rows.map(({ key }) => key), ["..", ""]);
   });
 
-  it("uses one log of a topic for all calls", async () => {
-    const body = JSON.stringify({ partitions: 2, settings: { "cleanup.policy": "compact" } });
-    const headers = { "Content-Type": "application/json" };
-    assert.equal((await fetch(`${real.url}/v1/topics/halves`, { method: "PUT", headers, body })).status, 201);
-    await quorate.table("halves/1").put("k", "v");
-    assert.equal((await quorate.table("halves").get("k")).row, undefined);
-    assert.equal((await quorate.table("halves").deletePrefix("k")).rows, 0);
-    assert.equal((await quorate.table("halves/1").get("k")).row?.value, "v");
-    assert.equal((await quorate.table("halves/1").deletePrefix("k")).rows, 1);
-  });
-
   it("scans more rows than a page has", async () => {
     const table = await create("pages");
     const keys = Array.from({ length: 1010 }, (_, at) => String(at).padStart(4, "0"));

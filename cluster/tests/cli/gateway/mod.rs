@@ -15,4 +15,5 @@ mod tables;
 mod tails;
 mod tokens;
 mod topics;
+mod whole_topics;
 mod workers;

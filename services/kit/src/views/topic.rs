@@ -144,6 +144,10 @@ impl Description {
         let mut document = json!(self.summary());
         document["settings"] = json!(settings.iter().collect::<BTreeMap<_, _>>());
         document["partitions"] = self.partitions.iter().map(partition).collect();
+        let differences = self.topic.differences(&self.partitions);
+        if !differences.is_empty() {
+            document["differences"] = differences.iter().map(ToString::to_string).collect();
+        }
         self.with_lag(document)
     }
 

@@ -1,0 +1,77 @@
+import { randomId } from "./append.js";
+import { isKind } from "./errors.js";
+import type { Transport } from "./http.js";
+import type { Content } from "./records.js";
+import { type FoundMany, type GetOptions, lookUp } from "./rows.js";
+
+/** How long writes leave out the field that an older gateway has refused. */
+const OLD_GATEWAY_MS = 60_000;
+
+/** A part of an atomic append. With `topic`, it means all partitions of a table. */
+interface Addressed {
+  log: string;
+  topic: true | undefined;
+}
+
+/**
+ * Learns which tables have several partitions, and lets the gateway search those. A call on another table goes straight
+ * to its log. Gateways and nodes before 0.10.0 don't report partitions, so all calls use partition 0 there.
+ */
+export class PartitionedTables {
+  readonly #known = new Set<string>();
+  #isOldGatewayUntil = 0;
+
+  async lookUp(transport: Transport, table: string, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
+    if (!this.#known.has(table)) {
+      const onAnswer = (headers: Headers): void => {
+        if (headers.has("Quorate-Partitions")) {
+          this.#known.add(table);
+        }
+      };
+      const found = await lookUp({ ...transport, onAnswer }, { table, partition: 0 }, keys, options).catch((error: unknown) => {
+        // The bookmark or the incarnation may be that of another partition.
+        if (!isKind(error, "LOG_RECREATED")) {
+          throw error;
+        }
+      });
+      if (found !== undefined && !this.#known.has(table)) {
+        return found;
+      }
+    }
+    return lookUp(transport, { table, partition: undefined }, keys, options);
+  }
+
+  /**
+   * `send` gets the parts, and an idempotency key to use if the caller has none. The gateway finds partitions only for
+   * a write with such a key, because a producer's sequence belongs to one log.
+   */
+  async write<Part extends Addressed, T>(parts: Part[], send: (parts: Part[], idempotencyKey?: string) => Promise<T>): Promise<T> {
+    const tables = parts.filter(({ topic }) => topic).map(({ log }) => log);
+    const sendToLogs = (): Promise<T> => send(parts.map((part) => ({ ...part, topic: undefined })));
+    if (tables.some((table) => this.#known.has(table))) {
+      return send(parts, randomId());
+    }
+    if (tables.length === 0 || performance.now() < this.#isOldGatewayUntil) {
+      return sendToLogs();
+    }
+    try {
+      return await send(parts);
+    } catch (error) {
+      if (!isKind(error, "INVALID") || error.effect !== "NONE") {
+        throw error;
+      }
+      if (error.problem.reason === "PARTITIONED") {
+        // The error does not say which of several tables it is.
+        if (tables.length === 1) {
+          tables.forEach((table) => this.#known.add(table));
+        }
+        return send(parts, randomId());
+      }
+      if (!error.message.includes("unknown field `topic`")) {
+        throw error;
+      }
+      this.#isOldGatewayUntil = performance.now() + OLD_GATEWAY_MS;
+      return sendToLogs();
+    }
+  }
+}

@@ -1,0 +1,92 @@
+//! Reading whole topics, listing cursors and scheduling records over HTTP, in pages.
+
+use serde_json::{Value, json};
+
+use super::client::Gateway;
+use crate::cluster::Cluster;
+
+const TOPIC: &str = "/v1/topics/users";
+const JSON: (&str, &str) = ("content-type", "application/json");
+
+fn send(gateway: &Gateway, method: &str, path: &str, body: &Value) -> Value {
+    gateway.send(method, path, &[JSON], body.to_string().as_bytes()).with(200)
+}
+
+/// A compacted topic. Its first partition has the keys `eve` and `cy`, and its second `ada`.
+fn with_users() -> (Cluster, Gateway) {
+    let cluster = Cluster::another(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["topic", "create", "users", "--partitions", "2", "--table"]);
+    let records = ["cy", "eve", "cy", "ada"].map(|key| json!({"key": key, "value": key}));
+    send(&gateway, "POST", &format!("{TOPIC}/records"), &json!(records));
+    (cluster, gateway)
+}
+
+/// One field of all items of a list, which is fetched with one item on each page.
+fn paged(gateway: &Gateway, path: &str, list: &str, field: &str) -> Vec<Value> {
+    let mut all = Vec::new();
+    let mut target = format!("{path}limit=1");
+    loop {
+        let page = gateway.get(&target).with(200);
+        all.extend(page[list].as_array().expect("a list").iter().map(|item| item[field].clone()));
+        match page["next_page"].as_str().filter(|_| page["at_end"] != true) {
+            Some(next) => target = format!("{path}limit=1&page={next}"),
+            None => return all,
+        }
+    }
+}
+
+#[test]
+fn pages_of_a_topic_have_each_record_row_and_cursor_once() {
+    let (_cluster, gateway) = with_users();
+    let keys = |path: &str, list| paged(&gateway, &format!("{TOPIC}/{path}"), list, "key");
+    assert_eq!(keys("records?", "records"), ["cy", "eve", "cy", "ada"]);
+    assert_eq!(keys("records?last=1&", "records"), ["cy", "ada"]);
+    assert_eq!(keys("rows?", "rows"), ["ada", "cy", "eve"]);
+    assert_eq!(keys("rows?reverse=true&keys_only=true&", "rows"), ["eve", "cy", "ada"]);
+    for wrong in ["records?from=1", "records?from=end&last=1", "records?page=x", "rows?page=*"] {
+        gateway.get(&format!("{TOPIC}/{wrong}")).with(400);
+    }
+
+    let rewound = send(&gateway, "PUT", &format!("{TOPIC}/cursors/c"), &json!({"to": "end"}));
+    assert_eq!(rewound["partitions"][1], json!({"partition": 1, "offset": 1}));
+    assert_eq!(paged(&gateway, "/v1/cursors?topic=users&", "cursors", "log"), ["users", "users/1"]);
+    gateway.get("/v1/cursors?topic=users&log_prefix=u").with(400);
+}
+
+#[test]
+fn an_answer_says_what_it_leaves_out_and_a_topics_worker_gets_the_compacted_records() {
+    let (cluster, gateway) = with_users();
+    cluster.ok(&["log", "trim", "users", "--before", "3", "--yes"]);
+    let read = gateway.get("/v1/logs/users/records");
+    assert_eq!(read.header("quorate-partitions"), Some("2"));
+    assert_eq!(read.header("quorate-skips-compacted"), Some("true"));
+    assert_eq!(gateway.get("/v1/logs/users/row?key=cy").header("quorate-partitions"), None);
+
+    send(&gateway, "PUT", "/v1/logs/users%2F1/cursors/c", &json!({"to": "end"}));
+    let claim = json!({"member": format!("{:032x}", 1), "wait_ms": 30_000});
+    let page = send(&gateway, "POST", &format!("{TOPIC}/cursors/c/claims"), &claim)["page"].take();
+    assert_eq!([&page["records"][0]["offset"], &page["records"][1]["offset"]], [1, 2]);
+    assert_eq!(page["missed"], Value::Null);
+}
+
+#[test]
+fn scheduled_records_are_listed_in_pages_and_a_repetition_gets_the_same_id() {
+    let cluster = Cluster::another(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["topic", "create", "jobs", "--partitions", "2"]);
+    let path = "/v1/logs/jobs/scheduled";
+    let post = |query: &str, body: &[u8]| {
+        gateway.send("POST", &format!("{path}?{query}"), &[JSON, ("idempotency-key", query)], body)
+    };
+    let drawn = post("after=3d", br#""v""#).with(200);
+    assert_eq!(post("after=3d", br#""v""#).with(200), drawn);
+    post("at=2100-01-01T00:00:00Z&id=z", br#"{"key": "k", "value": "v"}"#).with(200);
+    post("after=1h", br#"["one", "two"]"#).with(400);
+    let ids = paged(&gateway, &format!("{path}?"), "scheduled", "id");
+    assert_eq!(ids, [drawn["id"].clone(), json!("z")]);
+    assert_eq!(
+        gateway.send("DELETE", &format!("{path}?id=z"), &[], b"").with(200)["cancelled"],
+        true
+    );
+}
