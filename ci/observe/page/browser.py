@@ -16,7 +16,7 @@ from typing import Any
 TIMEOUT_S = 40
 ZONE = "America/New_York"
 CHROMIUM = Path(__file__).resolve().parents[3] / "cluster/chromium.sh"
-WIDTHS = {"phone": 320, "tablet": 600, "window": 900, "desk": 1100}
+WIDTHS = {"phone": 320, "tablet": 600, "window": 800, "desk": 1100}
 TOO_WIDE = """[...document.querySelectorAll('body *')]
     .filter(element => !element.closest('.box') && element.getBoundingClientRect().right > innerWidth + 1)
     .map(element => element.outerHTML.slice(0, 100)).slice(-3)"""
@@ -135,7 +135,7 @@ class Tab:
             self.look(width)
             wide = self.run("document.documentElement.scrollWidth")
             assert wide <= width, f"{wide} px wide in a window of {width} px: {self.run(TOO_WIDE)}"
-        for place in ["phone", "desk"]:
+        for place in ["phone", "window", "desk"]:
             for scheme in ["dark", "light"]:
                 self.look(WIDTHS[place], scheme)
                 self.picture(pictures / f"{name}-{place}-{scheme}.png")

@@ -38,7 +38,7 @@ def verdict_is_shown(browser: Browser, pictures: Path, name: str) -> None:
     if name == "hostile":
         names = [log["name"] for log in mock.overview.answer["logs"]["top"]]
         shown = tab.run("[...document.querySelectorAll('#logs .name')].map(name => name.textContent)")
-        assert sorted(shown) == sorted(names), shown
+        assert shown == names[:3], shown
         assert tab.texts("#archives small") == [mock.overview.answer["archives"][0]["location"]]
         assert tab.texts("#archives td")[-1] == "behind, 2 gaps, damaged"
         service = mock.overview.answer["services"][0]
@@ -154,10 +154,9 @@ def lag_gaps_and_disk_use_are_shown(browser: Browser, _: Path) -> None:
     tab = opened(browser, mock)
     tab.wait(f"document.querySelectorAll('.plot').length === {CHARTS}")
     assert tab.texts("#cursors td")[:5] == ["ledger on payments", "200,412", "196 MiB", "11 min old", "0"]
-    assert tab.texts("#topics td.keeps div") == ["kafka:search: 8,120", "billing: 0"]
-    assert tab.texts("#topics td small") == ["The figures cover only 3 of its partitions."]
-    assert tab.texts("#services td.number") == ["0.9.0", "2 s ago", "running", "0.9.0", "4 min ago", "silent"]
-    assert tab.texts("#gateways td")[2:] == ["Broker 2 at kafka2.example:9092", "down"]
+    assert tab.texts("#cursors td")[5:7] == ["kafka:search on the topic clicks", "8,120"]
+    assert tab.texts("#cursors td small") == ["The figures cover only 3 of its partitions."]
+    assert tab.texts("#logs p")[0] == "There are 214 logs, including the partitions of 2 topics."
     # Appends are unknown for the first four of the 15 minutes. The unit of these boxes is a second.
     gap, line = (
         tab.run(f"(({{x, width}}) => [x, x + width])(document.querySelector('.plot .{kind}').getBBox())")
@@ -174,9 +173,62 @@ def lag_gaps_and_disk_use_are_shown(browser: Browser, _: Path) -> None:
 def unknown_lag_and_rates_are_not_shown_as_none(browser: Browser, _: Path) -> None:
     mock = Mock(Overview("critical")).start()
     tab = opened(browser, mock)
-    tab.wait("document.querySelector('#logs table') !== null")
+    tab.wait("document.querySelector('#logs .name') !== null")
     assert tab.texts("#cursors p") == ["The lag in 2 groups is unknown, because no leader reports it."]
-    assert tab.texts("#logs [aria-pressed=true]") == ["By size"]
+    assert tab.texts("#logs p")[1] == "Largest: orders (295 GiB), payments (90 GiB)"
+    tab.close()
+    mock.stop()
+
+
+def each_kafka_gateway_is_listed_once(browser: Browser, _: Path) -> None:
+    mock = Mock(Overview("warning")).start()
+    tab = opened(browser, mock)
+    states = "[...document.querySelectorAll('#services td:last-child')].map(cell => cell.textContent).join()"
+    tab.wait(f"{states} === 'running,silent,running,down'")
+    assert tab.texts("#services td:first-child")[2:] == [
+        "Kafka gateway kafka1.example:9092broker 1, on kafka1 ",
+        "Kafka gateway kafka2.example:9092broker 2 ",
+    ]
+    # As on a secured cluster.
+    answer = mock.overview.answer
+    mock.overview.answer = answer | {
+        "services": [service | {"name": None, "host": None} for service in answer["services"]],
+        "kafka_gateways": [broker | {"address": None} for broker in answer["kafka_gateways"]],
+    }
+    tab.wait("!document.querySelector('#services').innerText.includes('9092')")
+    assert tab.run(states) == "running,silent,running,down"
+    tab.close()
+    mock.stop()
+
+
+def with_300_topics() -> Overview:
+    """As a node reports them: 20 topics with five consumers each, ten cursors and 20 logs."""
+    overview = Overview("well")
+    consumers = [{"cursor": f"service-{number}", "behind_records": 900 - number} for number in range(5)]
+    topic = {"partitions": 2, "counted": 2, "records": 1000, "bytes": 65536, "consumers": consumers}
+    cursor = {"name": "service-0", "behind_records": 450, "behind_bytes": 4096, "workers": 1}
+    log = {"records_per_s": 5, "bytes_per_s": 500, "bytes": 32768, "records": 500}
+    partitions = [f"topic-{number}{suffix}" for number in range(10) for suffix in ["", "/1"]]
+    overview.history = Overview("warning").history
+    overview.answer |= {
+        "topics": {"count": 300, "shown": True, "top": [topic | {"name": f"topic-{number}"} for number in range(20)]},
+        "cursors": {"measured": 3000, "shown": True, "top": [cursor | {"log": name} for name in partitions[:10]]},
+        "logs": {"count": 600, "shown": True, "top": [log | {"name": name} for name in partitions]},
+    }
+    return overview
+
+
+def it_begins_with_the_charts_and_stays_short_with_300_topics(browser: Browser, pictures: Path) -> None:
+    mock = Mock(with_300_topics()).start()
+    tab = opened(browser, mock)
+    tab.wait(f"document.querySelectorAll('.plot').length === {CHARTS}")
+    assert tab.run("document.querySelector('#history').getBoundingClientRect().bottom <= innerHeight")
+    assert tab.run("document.documentElement.scrollHeight") < 3 * 800
+    assert tab.texts("#cursors td")[:4] == ["service-0 on the topic topic-0", "900", "8 KiB", "2"]
+    tab.check_layout(pictures, "topics")
+    tab.run("document.querySelector('#cursors button').click()")
+    assert len(tab.texts("#cursors tbody tr")) == 100
+    innocent(tab, mock)
     tab.close()
     mock.stop()
 
@@ -233,7 +285,7 @@ def picture_for_the_manual(browser: Browser, path: Path) -> None:
     tab = opened(browser, mock, zone="UTC")
     tab.wait(f"document.querySelectorAll('.plot').length === {CHARTS}")
     tab.run("document.body.style.fontFamily = 'Inter, Roboto, system-ui, sans-serif'")
-    tab.picture(path, tab.run("document.querySelector('#changes').getBoundingClientRect().top + scrollY + 24"))
+    tab.picture(path, tab.run("document.querySelector('#services').getBoundingClientRect().top + scrollY + 24"))
     tab.close()
     mock.stop()
 
@@ -242,6 +294,8 @@ BEHAVIOURS = [
     silent_node_is_told,
     many_placed_groups_fit_one_screen,
     lag_gaps_and_disk_use_are_shown,
+    each_kafka_gateway_is_listed_once,
+    it_begins_with_the_charts_and_stays_short_with_300_topics,
     unknown_lag_and_rates_are_not_shown_as_none,
     charts_are_read_by_keyboard,
     charts_are_read_by_pointer,

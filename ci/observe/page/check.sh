@@ -46,26 +46,23 @@ if ! has_chromium; then
   exit 0
 fi
 
-# run SCRIPT PICTURE [COMMAND...]: COMMAND, if there is one, starts the script.
-run() {
-  local script=$ROOT/ci/observe/page/$1 picture=$ROOT/docs/pictures/$2
-  if [[ $pictures == yes ]]; then
-    "${@:3}" python3 "$script" --picture "$picture"
-    pngquant --force --strip --nofs --output "$picture" 64 "$picture"
-  else
-    "${@:3}" python3 "$script"
-  fi
+page=$ROOT/ci/observe/page
+
+# take SCRIPT PICTURE [COMMAND...]: COMMAND, if there is one, starts the script.
+take() {
+  local picture=$ROOT/docs/pictures/$2
+  "${@:3}" python3 "$page/$1" --picture "$picture"
+  pngquant --force --strip --nofs --output "$picture" 64 "$picture"
 }
 
 export PYTHONDONTWRITEBYTECODE=1
 title 'the status page'
-run check.py status-page.png
+if [[ $pictures == yes ]]; then take check.py status-page.png; else python3 "$page/check.py"; fi
 title 'the console'
-if [[ -n ${QUORATE_BIN_DIR:-} ]]; then
-  run check_console.py console.png
-  if [[ $pictures == yes ]]; then
-    run readme_picture.py overview.png "$QUORATE_BIN_DIR/quorate" dev --
-  fi
-else
+if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   skipped console 'QUORATE_BIN_DIR is not set'
+elif [[ $pictures == yes ]]; then
+  for picture in topic.png queue.png; do take console_pictures.py "$picture" "$QUORATE_BIN_DIR/quorate" dev --; done
+else
+  python3 "$page/check_console.py"
 fi

@@ -1,76 +1,19 @@
 """Uses the gateway's console in Chromium, with real gateways and nodes. check.sh runs it."""
 
 import argparse
-import json
 import sys
 import time
-from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
 from functools import partial
 from pathlib import Path
 
-from browser import TEXT, WIDTHS, ZONE, Browser, Tab, chromium, run_tests
+import console_queues
+import console_topics
+from browser import Browser, chromium, run_tests
 from console_cluster import Cluster, proxy, running, until
+from console_tab import MARKUP, console, numbered
+from console_topics import topic_with_lag
 
-MARKUP = '"><img src=x onerror=window.taken=1><script>taken=1</script>'
-OFFSETS = "[...document.querySelectorAll('.offset')].map(offset => offset.textContent).join()"
-
-
-class Console(Tab):
-    def shows(self, text: str) -> None:
-        self.wait(f"{TEXT}.includes({json.dumps(text)})")
-
-    def lists(self, offsets: Iterable[int]) -> None:
-        self.wait(f"{OFFSETS} === '{','.join(map(str, offsets))}'")
-
-    def has(self, selector: str, texts: list[str]) -> None:
-        found = f"[...document.querySelectorAll({json.dumps(selector)})].map(element => element.textContent)"
-        self.wait(f"JSON.stringify({found}) === JSON.stringify({json.dumps(texts)})")
-
-    def go(self, fragment: str) -> None:
-        self.run(f"location.hash = {json.dumps(fragment)}")
-
-    def tab_to(self, name: str) -> None:
-        """Presses Tab until the focus is on the control with this text or id."""
-        focused = f"[document.activeElement.id, document.activeElement.textContent].includes({json.dumps(name)})"
-        for _ in range(120):
-            if self.run(focused):
-                return
-            self.press("Tab")
-        raise AssertionError(f"the keyboard doesn't reach {name}")
-
-    def choose(self, name: str) -> None:
-        self.tab_to(name)
-        self.press("Enter")
-
-    def enter(self, field: str, text: str) -> None:
-        self.tab_to(field)
-        self.run("document.activeElement.select()")
-        self.call("Input.insertText", text=text)
-        self.press("Enter")
-
-
-@contextmanager
-def console(browser: Browser, url: str, fragment: str = "", zone: str = ZONE) -> Iterator[Console]:
-    """Afterwards checks that the page ran no foreign markup, had no errors, and sent only GETs to `url`."""
-    tab = Console(browser, zone)
-    try:
-        tab.look(WIDTHS["desk"])
-        tab.call("Page.navigate", url=url + fragment)
-        tab.wait("document.querySelector('#session')?.hidden === false")
-        yield tab
-        assert tab.run("window.taken === undefined && !document.querySelector('img, body script')")
-        # Chromium logs each request that is refused or broken off.
-        errors = [error for error in tab.errors() if error.get("source") != "network"]
-        assert not errors, errors
-        assert not tab.strangers(url), tab.strangers(url)
-        assert {event["request"]["method"] for event in tab.mine("Network.requestWillBeSent")} == {"GET"}
-    finally:
-        tab.close()
-
-
-def numbered(numbers: Iterable[int]) -> list[str]:
-    return [f"record {number}" for number in numbers]
+NO_KEY = "\N{EN DASH}"
 
 
 def logs_are_searched_by_any_part_of_their_names(browser: Browser, cluster: Cluster, pictures: Path) -> None:
@@ -138,8 +81,7 @@ def records_are_paged_by_keyboard(browser: Browser, cluster: Cluster, _: Path) -
 
 def rows_are_looked_up_and_listed_by_prefix(browser: Browser, cluster: Cluster, pictures: Path) -> None:
     cluster.append("plain", ["record"])
-    # A new cluster takes a moment to reach the format level of tables.
-    until(lambda: cluster.run("log", "create", "eu/users", "--table").returncode == 0, "there are no tables")
+    cluster.create("log", "create", "eu/users", "--table")
     keys = [f"user/{number:02}" for number in range(30)] + ["", " a+b%41&\\", MARKUP]
     cluster.append("eu/users", [*({"key": key, "value": MARKUP} for key in keys), {"key_base64": "/wA=", "value": "v"}])
     with console(browser, cluster.url, "#/logs/eu%2Fusers") as tab:
@@ -163,9 +105,23 @@ def rows_are_looked_up_and_listed_by_prefix(browser: Browser, cluster: Cluster, 
         tab.shows("No key of this table begins like this.")
         tab.go("#/logs/plain")
         tab.lists([0])
-        assert tab.texts(".tabs a:not([hidden])") == ["Records", "Live", "Cursors"]
+        assert tab.texts(".tabs a:not([hidden])") == ["Records", "Search", "Live", "Jobs"]
         tab.go("#/logs/plain/rows")
         tab.shows("This log is not a table.")
+
+
+def rows_show_when_they_expire(browser: Browser, cluster: Cluster, pictures: Path) -> None:
+    cluster.create("log", "create", "sessions", "--table", "--default-ttl", "750m")
+    cluster.quorate("put", "sessions", "a", "default")
+    cluster.quorate("put", "sessions", "b", "own", "--ttl", "100h")
+    cluster.quorate("put", "sessions", "c", "kept", "--ttl", "never")
+    with console(browser, cluster.url, "#/logs/sessions/rows") as tab:
+        tab.has(".deadline", ["in 12 h", "in 4 days", "never"])
+        tab.check_layout(pictures, "expiry")
+        cluster.quorate("log", "table-limits", "sessions", "--expiry", "off")
+        tab.enter("key", "b")
+        tab.has(".deadline", ["paused"])
+        tab.has("dt", ["Place", "Appended", "Expires", "Key", "Value"])
 
 
 def a_page_of_large_records_has_no_holes(browser: Browser, cluster: Cluster, _: Path) -> None:
@@ -174,9 +130,13 @@ def a_page_of_large_records_has_no_holes(browser: Browser, cluster: Cluster, _: 
         cluster.append("large", [value])
     with console(browser, cluster.url, "#/logs/large") as tab:
         tab.lists(range(7))
+        assert max(map(len, tab.texts(".value"))) < 400
+        tab.open_all()
         assert max(map(len, tab.texts(".data"))) < 2100
         tab.choose("Show all")
         assert len(tab.texts(".data")[0]) == 1_000_000
+        tab.choose("Search")
+        tab.lists(range(6, -1, -1))
 
 
 def any_record_is_shown_as_text(browser: Browser, cluster: Cluster, pictures: Path) -> None:
@@ -193,12 +153,15 @@ def any_record_is_shown_as_text(browser: Browser, cluster: Cluster, pictures: Pa
     cluster.append("odd", records)
     with console(browser, cluster.url, "#/logs/odd") as tab:
         tab.lists(range(7))
-        assert tab.texts(".key") == [MARKUP, "\\u202Egnp.exe", "binary, 1 byteff", "gone", "empty"]
-        assert tab.texts(".headers") == [f"{MARKUP}: {MARKUP}", "h: binary, base64 /w=="]
-        assert tab.texts(".value") == [
+        assert tab.texts(".key") == [MARKUP, NO_KEY, "\\u202Egnp.exe", "binary ff", "gone", "empty", NO_KEY]
+        assert tab.texts(".value")[:2] == [MARKUP, document]
+        tab.open_all()
+        assert tab.texts("dd[data-title=Key]") == [MARKUP, "\\u202Egnp.exe", "binary, 1 byteff", "gone", "empty"]
+        assert tab.texts("dd[data-title=Headers]") == [f"{MARKUP}: {MARKUP}", "h: binary, base64 /w=="]
+        assert tab.texts("dd[data-title=Value]") == [
             MARKUP,
             '{\n  "id": 12345678901234567890,\n  "price": 1.10,\n  "a": {},\n'
-            '  "a": [\n    "<b>\\u0041\\",:",\n    null\n  ]\n}',
+            '  "a": [\n    "<b>\\u0041\\",:",\n    null\n  ]\n}Format JSON',
             "a\\u0000\\u001B[31m\\u2066b\\r\n👩\u200d👧 سجل",
             "binary, 3 bytes00 ff 10",
             "deletion of the key",
@@ -207,7 +170,7 @@ def any_record_is_shown_as_text(browser: Browser, cluster: Cluster, pictures: Pa
         ]
         tab.check_layout(pictures, "records")
         tab.run("document.querySelector('[type=checkbox]').click()")
-        tab.shows(document)
+        assert tab.texts("dd[data-title=Value] .data")[1] == document
         tab.go(f"#/logs/{MARKUP}")
         tab.shows("The request failed")
 
@@ -239,38 +202,6 @@ def a_log_is_followed_through_restarts_and_gaps(browser: Browser, cluster: Clust
         tab.shows("There is no such log")
 
 
-def cursors_show_lag_workers_and_dead_letters(browser: Browser, cluster: Cluster, pictures: Path) -> None:
-    cluster.append("jobs", numbered(range(5)))
-    cluster.call("PUT", "jobs/dead")
-    with console(browser, cluster.url, "#/logs/jobs/cursors") as tab:
-        tab.shows("This log has no cursors.")
-        cluster.call("PUT", "jobs", "/cursors/archive", {"to": "end"})
-        request = {"worker": MARKUP + "\u202e", "max_records": 2, "lease_ms": 120_000, "create": {"mode": "shared"}}
-        claim = cluster.call("POST", "jobs", "/cursors/senders/claims", request)["claim"]
-        move = {"claim": claim, "offset": 0, "log": "jobs/dead", "attempts": 1, "error": MARKUP}
-        cluster.call("POST", "jobs", "/cursors/senders/dead-letters", move)
-        tab.shows("1 in jobs/dead")
-        name, offset, lag, _, _, workers, _ = tab.texts("tbody tr:first-child td")
-        assert (name, offset, workers) == ("sendersshared", "1", MARKUP + "\\u202E")
-        assert lag.startswith("4 records"), lag
-        tab.check_layout(pictures, "cursors")
-        tab.choose("jobs/dead")
-        tab.shows(f"dead-letter-error: {MARKUP}")
-        tab.choose("Go to the original record")
-        tab.lists(range(5))
-
-
-def topic_with_lag(cluster: Cluster, name: str) -> None:
-    """Four partitions with 10, 20, 30 and 40 records. `billing` is 60 behind, and Kafka's `search` 90."""
-    create = ("topic", "create", name, "--partitions", "4", "--if-absent")
-    until(lambda: cluster.run(*create).returncode == 0, "there are no topics")
-    for index, log in enumerate([name, f"{name}/1", f"{name}/2", f"{name}/3"]):
-        for _ in range(index + 1):
-            cluster.append(log, numbered(range(10)))
-        cluster.call("PUT", log, "/cursors/billing", {"to": 10})
-    cluster.call("PUT", name, "/cursors/kafka:search", {"to": "end"})
-
-
 def it_opens_on_topics_tables_and_queues(browser: Browser, _: Cluster, pictures: Path) -> None:
     with running(1) as cluster:
         topic_with_lag(cluster, "orders")
@@ -295,33 +226,6 @@ def it_opens_on_topics_tables_and_queues(browser: Browser, _: Cluster, pictures:
             cluster.call("DELETE", "orders")
             tab.go("#/?q=orders")
             tab.has("td.kind", ["partition", "partition", "partition", "log"])
-
-
-def a_topic_shows_its_partitions_and_the_lag_of_its_groups(browser: Browser, cluster: Cluster, pictures: Path) -> None:
-    topic_with_lag(cluster, "payments")
-    with console(browser, cluster.url, "#/?q=payments") as tab:
-        tab.shows("4 partitions")
-        tab.choose("payments")
-        tab.has("[data-title=Records]", ["10", "20", "30", "40"])
-        tab.has("[data-title=Lag]", ["60 records", "90 records"])
-        bars = "[...document.querySelectorAll('tr:first-child .bar')].map(bar => Math.round(bar.getBBox().height))"
-        assert tab.run(bars) == [0, 10, 20, 30]
-        cluster.call("PUT", "payments/3", "/cursors/billing", {"to": "end"})
-        tab.has("[data-title=Lag]", ["30 records", "90 records"])
-        assert tab.run("document.querySelector('.line').getBBox().height") == 15
-        cluster.call("POST", "payments/1", "/cursors/billing/claims", {"worker": MARKUP, "lease_ms": 120_000})
-        tab.shows(MARKUP)
-        tab.check_layout(pictures, "topic")
-        cluster.call("DELETE", "payments/2")
-        tab.shows("is lost")
-        tab.has("[data-title=Lag]", ["at least 10 records", "at least 60 records"])
-        tab.check_layout(pictures, "lost-partition")
-        cluster.append("payments/1", [{"value": "", "null_value": True, "record_timestamp_ms": 1_000_000_000_000}])
-        tab.choose("payments/1")
-        tab.shows("Only partition 1 of the topic payments")
-        tab.shows("Kafka: 2001-09-0")
-        assert tab.texts(".value")[-1] == "null"
-        tab.check_layout(pictures, "partition")
 
 
 def it_works_under_the_prefix_of_a_proxy(browser: Browser, cluster: Cluster, _: Path) -> None:
@@ -363,43 +267,27 @@ def a_secured_gateway_asks_for_a_token(browser: Browser, _: Cluster, pictures: P
         tab.shows("This gateway needs your token")
 
 
-def picture_for_the_manual(browser: Browser, cluster: Cluster, path: Path) -> None:
-    cluster.append("orders", numbered(range(1040)))
-    for key, order in [("ada", {"id": 7041, "total": 59.9, "items": ["lamp"]}), ("grace", {"id": 7042, "paid": True})]:
-        cluster.append(
-            "orders", [{"key": key, "value": json.dumps(order), "headers": [{"name": "source", "value": "web"}]}]
-        )
-    cluster.append("orders", [{"key": "ada", "deleted": True}])
-    with console(browser, cluster.url, "#/logs/orders?from=1040", zone="UTC") as tab:
-        tab.lists(range(1040, 1043))
-        tab.run("document.body.style.fontFamily = 'Inter, Roboto, system-ui, sans-serif'")
-        tab.picture(path, tab.run("document.querySelector('.records').getBoundingClientRect().bottom + 24"))
-
-
 TESTS = [
     logs_are_searched_by_any_part_of_their_names,
     records_are_paged_by_keyboard,
     rows_are_looked_up_and_listed_by_prefix,
+    rows_show_when_they_expire,
     a_page_of_large_records_has_no_holes,
     any_record_is_shown_as_text,
     a_log_is_followed_through_restarts_and_gaps,
-    cursors_show_lag_workers_and_dead_letters,
     it_opens_on_topics_tables_and_queues,
-    a_topic_shows_its_partitions_and_the_lag_of_its_groups,
     it_works_under_the_prefix_of_a_proxy,
     a_secured_gateway_asks_for_a_token,
+    *console_topics.TESTS,
+    *console_queues.TESTS,
 ]
 
 
 def main() -> int:
     parser = argparse.ArgumentParser()
-    parser.add_argument("--picture", type=Path, help="take the picture for the manual instead")
     parser.add_argument("--only", default="", help="run the tests with this in their titles")
     options = parser.parse_args()
     with running(3) as cluster, chromium() as browser:
-        if options.picture:
-            picture_for_the_manual(browser, cluster, options.picture)
-            return 0
         tests = {test.__name__.replace("_", " "): partial(test, browser, cluster) for test in TESTS}
         return run_tests(tests, options.only)
 

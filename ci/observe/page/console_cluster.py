@@ -93,6 +93,10 @@ class Cluster:
         assert ran.returncode == 0, f"quorate {' '.join(arguments)}: {ran.stderr}"
         return ran.stdout
 
+    def create(self, *arguments: str) -> None:
+        """Creates a table or a topic. A new cluster takes a moment to reach their format level."""
+        until(lambda: self.run(*arguments, "--if-absent").returncode == 0, f"quorate {' '.join(arguments)} fails")
+
     def call(self, method: str, log: str, rest: str = "", body: object = None) -> Any:
         headers = {"Content-Type": "application/json"}
         if self.token:
@@ -123,14 +127,18 @@ def running(nodes: int, secured: bool = False) -> Iterator[Cluster]:
 
 
 @contextlib.contextmanager
-def proxy(cluster: Cluster, prefix: str) -> Iterator[str]:
-    """Serves the gateway under `prefix` and nothing elsewhere. Yields the console's address."""
+def proxy(cluster: Cluster, prefix: str, before: Callable[[str], None] = lambda _: None) -> Iterator[str]:
+    """Serves the gateway under `prefix` and nothing elsewhere. Yields the console's address.
+
+    `before` is called with the path of each request before that is passed on.
+    """
 
     class Forward(BaseHTTPRequestHandler):
         def do_GET(self) -> None:
             if not self.path.startswith(f"{prefix}/"):
                 self.send_error(404)
                 return
+            before(self.path)
             # Either side may close a tail.
             with socket.create_connection(("127.0.0.1", cluster.port)) as gateway, contextlib.suppress(ConnectionError):
                 headers = "".join(

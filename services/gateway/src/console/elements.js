@@ -1,5 +1,8 @@
 // What all views of the console are made of. Strings become text nodes, never markup.
 
+/** A cell names this many consumers or workers, and counts the others. */
+const LISTED_NAMES = 3;
+
 // ---- Elements ----
 
 /** Creates an element. Strings among the children become text; null and false are left out. */
@@ -38,6 +41,15 @@ export function table(columns, items) {
     h('tbody', null, items.map(item => h('tr', { role: 'row' }, cells(item)))));
 }
 
+/** The first few of these items, and the number of the others. */
+export function shortList(items, draw) {
+  if (!items.length) return h('span', { class: 'soft' }, '–');
+  return [
+    h('ul', null, items.slice(0, LISTED_NAMES).map(item => h('li', null, draw(item)))),
+    items.length > LISTED_NAMES && h('small', null, `and ${count(items.length - LISTED_NAMES)} more`),
+  ];
+}
+
 /** A form with one field. `submit` gets its text, trimmed and as typed, and returns a message if that is invalid. */
 export function field(label, action, attributes, submit) {
   const input = h('input', {
@@ -54,6 +66,7 @@ export function field(label, action, attributes, submit) {
 
 // ---- Numbers and times ----
 
+export const total = (items, number) => items.reduce((sum, item) => sum + number(item), 0);
 export const count = number => number.toLocaleString('en');
 export const plural = (number, noun) => `${count(number)} ${noun}${number === 1 ? '' : 's'}`;
 
@@ -64,17 +77,24 @@ export function size(bytes) {
   return `${scaled.toLocaleString('en', { maximumFractionDigits: scaled < 10 ? 1 : 0 })} ${units[power]}`;
 }
 
-export function age(ms) {
-  const seconds = Math.max(Math.floor((Date.now() - ms) / 1000), 0);
+function duration(ms) {
+  const seconds = Math.max(Math.floor(ms / 1000), 0);
   const [length, unit] = [[86400, 'days'], [3600, 'h'], [60, 'min']].find(([length]) => seconds >= 2 * length) ?? [1, 's'];
   return `${count(Math.floor(seconds / length))} ${unit}`;
 }
+
+export const age = ms => duration(Date.now() - ms);
+
+/** The time until `ms`. */
+export const timeLeft = ms => (ms > Date.now() ? `in ${duration(ms - Date.now())}` : 'now');
 
 /** In the browser's time zone, and in the form that the time field accepts. */
 export function localTime(ms) {
   const shifted = new Date(ms - new Date(ms).getTimezoneOffset() * 60_000);
   return Number.isNaN(shifted.getTime()) ? String(ms) : shifted.toISOString().slice(0, -1).replace('T', ' ');
 }
+
+export const TIME_ADVICE = 'Enter an age such as 10m, or a local time such as 14:00 or 2025-01-31 14:00.';
 
 /** The gateway's `since` for an age, a date, a time of today or Unix milliseconds; null if `text` is none of them. */
 export function parseSince(text) {
@@ -84,6 +104,17 @@ export function parseSince(text) {
   // A date alone would be read as UTC.
   const ms = Date.parse(text.length === 10 ? `${text}T00:00` : text.replace(' ', 'T'));
   return Number.isNaN(ms) ? null : String(Math.max(ms, 0));
+}
+
+const UNIT_MS = { ms: 1, s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+
+/** The Unix milliseconds of a text that `parseSince` accepts; otherwise null. */
+export function parseMoment(text) {
+  const since = parseSince(text);
+  if (since === null) return null;
+  if (/^\d+$/.test(since)) return Number(since);
+  const ageMs = total([...since.matchAll(/(\d+)(ms|[smhd])/g)], ([, number, unit]) => number * UNIT_MS[unit]);
+  return Math.max(Date.now() - ageMs, 0);
 }
 
 // ---- Text from the cluster ----
@@ -101,6 +132,9 @@ export function visible(text) {
   return text.split(INVISIBLE).map((part, i) => (i % 2 ? h('span', { class: 'escape' }, [...part].map(escaped).join('')) : part));
 }
 
+/** A message of the cluster, in which commands are set apart. */
+export const withCommands = text => text.split('`').map((part, i) => (i % 2 ? command(visible(part)) : visible(part)));
+
 // ---- Addresses ----
 
 export function withQuery(path, parameters = {}) {
@@ -109,4 +143,4 @@ export function withQuery(path, parameters = {}) {
 }
 
 export const logLink = (name, tab = '', parameters = {}) => withQuery(`#/logs/${encodeURIComponent(name)}${tab && `/${tab}`}`, parameters);
-export const topicLink = name => `#/topics/${encodeURIComponent(name)}`;
+export const topicLink = (name, tab, parameters) => logLink(name, tab, parameters).replace('logs', 'topics');
