@@ -5,10 +5,14 @@
 
 #[path = "conformance/lock.rs"]
 mod lock;
+#[path = "conformance/schedule.rs"]
+mod schedule;
 #[path = "conformance/tables.rs"]
 mod tables;
 #[path = "conformance/topics.rs"]
 mod topics;
+#[path = "conformance/whole_topics.rs"]
+mod whole_topics;
 
 use std::{collections::BTreeMap, error::Error as StdError, io, sync::mpsc, time::Duration};
 
@@ -36,6 +40,7 @@ enum Command {
         expected_offset: Option<u64>,
     },
     Produce(Append),
+    Schedule(schedule::Command),
     Table(tables::Command),
     Copy {
         log: String,
@@ -151,6 +156,7 @@ async fn run(client: &Client, command: Command, careless: bool) -> Result<Value>
             let parts = vec![part(log, records, None)?, part(to, copies, expected_offset)?];
             json!({"offset": client.append_multi(parts).await?[0].first_offset})
         }
+        Command::Schedule(command) => schedule::run(client, command).await?,
         Command::Table(command) => tables::run(client, command).await?,
         Command::Copy { log, to } => tables::copy(client, &log, to).await?,
         Command::Lock { log, keep: true } => {
@@ -372,6 +378,7 @@ async fn main() -> Result<(), Box<dyn StdError>> {
     {
         builder = builder.ca_file(ca).certificate_files(certificate, key);
     }
+    let builder = builder.on_notice(whole_topics::count_warning);
     let client = builder.request_timeout(Duration::from_secs(60)).build()?;
     for line in io::stdin().lines() {
         let command = serde_json::from_str(&line?)?;

@@ -14,6 +14,7 @@ use crate::{
     append::AckLevel,
     errors::{Error, Result},
     hedge::Budget,
+    notice::Notices,
     producer::SharedProducers,
     replicas::Route,
     retry::RetryPolicy,
@@ -36,6 +37,7 @@ pub(crate) struct Shared {
     pub(crate) retry: RetryPolicy,
     pub(crate) hedging: Option<Mutex<Budget>>,
     pub(crate) on_waiting: Option<Listener>,
+    pub(crate) notices: Arc<Notices>,
     /// Number of producers that are being ended ([`Client::end_producer`]).
     pub(crate) ending_producers: watch::Sender<usize>,
     /// For writes to tables.
@@ -58,6 +60,7 @@ impl Shared {
             retry,
             hedging: None,
             on_waiting,
+            notices: Arc::default(),
             ending_producers: watch::Sender::new(0),
             writers: table::Writers::default(),
             table_writes: Arc::default(),
@@ -83,6 +86,7 @@ pub struct Client {
     pinned: Option<Endpoint>,
     acknowledgement: AckLevel,
     has_breaker: bool,
+    names_single_logs: bool,
 }
 
 impl std::fmt::Debug for Client {
@@ -168,6 +172,17 @@ impl Client {
         self.has_breaker && self.pinned.is_none()
     }
 
+    /// Returns a clone for which a topic's name means only the log of partition 0. Its tables don't search other
+    /// partitions for a key, and its calls give no [notices](crate::Notice) about what they leave out.
+    #[must_use]
+    pub fn single_logs(&self) -> Self {
+        Self { names_single_logs: true, ..self.clone() }
+    }
+
+    pub(crate) fn names_single_logs(&self) -> bool {
+        self.names_single_logs
+    }
+
     /// Returns a clone that sends all calls to this node. It makes one attempt for each call, and
     /// neither follows redirects nor retries.
     #[must_use]
@@ -189,6 +204,7 @@ impl Client {
     /// A client of this site alone.
     pub(crate) fn only_at(&self, site: Site) -> Self {
         let shared = Shared::new(site, self.shared.retry.clone(), self.shared.on_waiting.clone());
+        let shared = Shared { notices: self.shared.notices.clone(), ..shared };
         Self { shared: Arc::new(shared), ..self.detached() }
     }
 

@@ -1,6 +1,8 @@
 //! Cursors: named positions in a log. [`Client::consume`](crate::Client::consume) uses them for you; these
 //! are the single calls.
 
+mod manage;
+
 use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
@@ -12,9 +14,7 @@ use crate::{
     append::{AppendPart, Appended, Receipt},
     call::{Call, rpc},
     client::Client,
-    consistency::Consistency,
     errors::{Error, Result},
-    logs::present,
     position::Position,
     retry::Safety,
 };
@@ -168,6 +168,10 @@ pub struct ClaimNotes {
     pub is_full: bool,
     /// The cluster accepts [`Client::acknowledge_postponed`].
     pub takes_untried: bool,
+    /// The log is partition 0 of a topic with so many partitions. Otherwise 0.
+    pub partitions: u32,
+    /// The cursor passes over compacted records, which [`Client::claim_compacted`] would deliver.
+    pub skips_compacted: bool,
 }
 
 /// What a worker has done with its records.
@@ -264,6 +268,31 @@ impl Client {
         options: &ClaimOptions,
         max_deliveries: u32,
     ) -> Result<(Claimed, ClaimNotes)> {
+        self.claim_records(log, cursor, options, max_deliveries, false).await
+    }
+
+    /// Like [`Self::claim_with_notes`], for an ordered cursor whose worker reads with
+    /// [`Tail::compacted`](crate::Tail::compacted). The cursor then misses no record that compaction has kept.
+    ///
+    /// # Errors
+    /// The same as [`Self::claim`].
+    pub async fn claim_compacted(
+        &self,
+        log: &str,
+        cursor: &str,
+        options: &ClaimOptions,
+    ) -> Result<(Claimed, ClaimNotes)> {
+        self.claim_records(log, cursor, options, 0, true).await
+    }
+
+    async fn claim_records(
+        &self,
+        log: &str,
+        cursor: &str,
+        options: &ClaimOptions,
+        max_deliveries: u32,
+        compacted: bool,
+    ) -> Result<(Claimed, ClaimNotes)> {
         let create = options.create.map(|(mode, start)| wire::NewCursor {
             mode: mode.to_wire(),
             start: Some(start.to_wire()),
@@ -278,6 +307,7 @@ impl Client {
             max_records: options.max_records.max(1),
             create,
             max_deliveries,
+            compacted,
         };
         let call = Call::write("Claim", log, Safety::Repeatable);
         let (answer, endpoint) = self.send_claim(call, request).await?;
@@ -287,7 +317,13 @@ impl Client {
             to_offset: span.to_offset,
             deliveries: span.deliveries,
         });
-        let notes = ClaimNotes { is_full: answer.full, takes_untried: answer.takes_untried };
+        self.note_omissions(log, "consume", answer.partitions, answer.skips_compacted);
+        let notes = ClaimNotes {
+            is_full: answer.full,
+            takes_untried: answer.takes_untried,
+            partitions: answer.partitions,
+            skips_compacted: answer.skips_compacted,
+        };
         let claimed = Claimed {
             claim: answer.claim,
             handed: handed.collect(),
@@ -383,136 +419,6 @@ impl Client {
     ) -> Result<(Vec<Appended>, Receipt)> {
         let acks = acknowledgements.iter().map(Acknowledgement::to_wire).collect();
         self.append_step(parts, acks, true).await
-    }
-
-    /// Returns the cursors of a log, sorted by name, with how far they are behind and who works on them.
-    ///
-    /// # Errors
-    /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
-    pub async fn cursors(&self, log: &str) -> Result<Vec<CursorInfo>> {
-        self.cursors_with(log, &Consistency::linearizable()).await
-    }
-
-    /// Like [`Self::cursors`], with another consistency than linearizable.
-    ///
-    /// # Errors
-    /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
-    pub async fn cursors_with(
-        &self,
-        log: &str,
-        consistency: &Consistency,
-    ) -> Result<Vec<CursorInfo>> {
-        let mut all = Vec::new();
-        let mut page_token = String::new();
-        loop {
-            let page = self.describe_cursors(log, "", page_token, consistency).await?;
-            all.extend(page.cursors);
-            if page.next_page.is_empty() {
-                return Ok(all);
-            }
-            page_token = page.next_page;
-        }
-    }
-
-    /// Returns one cursor.
-    ///
-    /// # Errors
-    /// [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
-    pub async fn cursor(&self, log: &str, cursor: &str) -> Result<CursorInfo> {
-        self.cursor_with(log, cursor, &Consistency::linearizable()).await
-    }
-
-    /// Like [`Self::cursor`], with another consistency than linearizable.
-    ///
-    /// # Errors
-    /// [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
-    pub async fn cursor_with(
-        &self,
-        log: &str,
-        cursor: &str,
-        consistency: &Consistency,
-    ) -> Result<CursorInfo> {
-        let found = self.describe_cursors(log, cursor, String::new(), consistency).await?;
-        present(found.cursors.into_iter().next(), "cursor")
-    }
-
-    pub(crate) async fn describe_cursors(
-        &self,
-        log: &str,
-        cursor: &str,
-        page_token: String,
-        consistency: &Consistency,
-    ) -> Result<wire::DescribeCursorsResponse> {
-        let request = wire::DescribeCursorsRequest {
-            log: log.to_owned(),
-            cursor: cursor.to_owned(),
-            page_size: 0,
-            page_token,
-            consistency: Some(consistency.to_wire()),
-        };
-        let call = Call::read("DescribeCursors", log, consistency);
-        let (answer, _) = self.call(call, rpc!(describe_cursors, request)).await?;
-        Ok(answer)
-    }
-
-    /// Creates a cursor, moves it, or sets what it keeps. A move revokes all claims. `hold`: `None`
-    /// leaves it as it is.
-    ///
-    /// # Errors
-    /// [`Invalid`](crate::ErrorKind::Invalid) if the cursor has another mode, or the offset is past the
-    /// end of the log.
-    pub async fn set_cursor(
-        &self,
-        log: &str,
-        cursor: &str,
-        mode: CursorMode,
-        to: Option<CursorPlace>,
-        hold: Option<CursorHold>,
-    ) -> Result<CursorInfo> {
-        self.set_cursor_of(log, None, cursor, mode, to, hold).await
-    }
-
-    /// Like [`Self::set_cursor`]. If `incarnation` is given, only that incarnation of the log is changed.
-    ///
-    /// # Errors
-    /// The same, and [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation.
-    pub async fn set_cursor_of(
-        &self,
-        log: &str,
-        incarnation: Option<u64>,
-        cursor: &str,
-        mode: CursorMode,
-        to: Option<CursorPlace>,
-        hold: Option<CursorHold>,
-    ) -> Result<CursorInfo> {
-        let request = wire::SetCursorRequest {
-            log: log.to_owned(),
-            cursor: cursor.to_owned(),
-            incarnation,
-            mode: mode.to_wire(),
-            to: to.map(CursorPlace::to_wire),
-            hold: hold.map(|hold| wire::CursorHold {
-                max_bytes: hold.max_bytes,
-                max_age_ms: hold.max_age.map(ms),
-            }),
-        };
-        let call = Call::write("SetCursor", log, Safety::Repeatable);
-        let (answer, endpoint) = self.send_set_cursor(call, request).await?;
-        self.confirm(log, &endpoint, answer.stamp.as_ref());
-        present(answer.cursor, "cursor")
-    }
-
-    /// Deletes a cursor. Returns whether there was one.
-    ///
-    /// # Errors
-    /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
-    pub async fn delete_cursor(&self, log: &str, cursor: &str) -> Result<bool> {
-        let (log_name, cursor) = (log.to_owned(), cursor.to_owned());
-        let request = wire::DeleteCursorRequest { log: log_name, cursor, incarnation: None };
-        let call = Call::write("DeleteCursor", log, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(delete_cursor, request)).await?;
-        self.confirm(log, &endpoint, answer.stamp.as_ref());
-        Ok(answer.existed)
     }
 }
 

@@ -25,6 +25,15 @@ const MAX_ERROR_BYTES: usize = 1024;
 /// How long a dead-letter log in another group may delay the start of a worker.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
+/// Which limits the headers of a dead letter keep to.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Headers {
+    /// Only the limit on a record's size.
+    Large,
+    /// Also those of releases before 0.9.0.
+    Small,
+}
+
 /// The move of a record to a dead-letter log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeadLetter {
@@ -57,8 +66,14 @@ impl DeadLetter {
         Self { offset, log, attempts: deliveries.saturating_sub(1), error }
     }
 
-    /// The append of the record, with a producer by which the log recognises a repetition.
-    fn part(&self, claim: &Acknowledgement, batch: &ReadBatch) -> Result<AppendPart> {
+    /// The append of the record, with a producer by which the log recognises a repetition: the hash of `step`.
+    fn part(
+        &self,
+        claim: &Acknowledgement,
+        batch: &ReadBatch,
+        step: &str,
+        headers: Headers,
+    ) -> Result<AppendPart> {
         let Self { offset, log, .. } = self;
         let mut batch = batch.clone();
         batch.hide_before(*offset);
@@ -66,17 +81,38 @@ impl DeadLetter {
             batch.detailed_records().next().transpose()?.filter(|(read, _)| read.offset == *offset);
         let (read, details) =
             read.ok_or_else(|| Error::invalid(format!("the batch has no offset {offset}")))?;
-        let step = format!(
-            "{} {:?} {} {} {offset}",
-            claim.log, claim.incarnation, claim.cursor, claim.claim
-        );
         let hash = Sha256::digest(step);
         let producer = ProducerId(*hash.first_chunk().expect("a hash has 32 bytes"));
         Ok(AppendPart {
             log: log.clone(),
-            batch: self.batch(claim, read.record, details)?,
+            batch: self.batch(claim, read.record, details, headers)?,
             options: AppendOptions { producer: Some((producer, 0)), ..AppendOptions::default() },
         })
+    }
+
+    /// Sends the record with all its headers, or with fewer if the cluster's format level does not allow so many.
+    async fn send<F: Future<Output = Result<()>>>(
+        &self,
+        claim: &Acknowledgement,
+        batch: &ReadBatch,
+        step: &str,
+        append: impl Fn(AppendPart) -> F,
+    ) -> Result<()> {
+        let whole = self.part(claim, batch, step, Headers::Large)?;
+        let refusal = match append(whole.clone()).await {
+            Err(error)
+                if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Unsupported)
+                    && error.effect() == Effect::None =>
+            {
+                error
+            }
+            appended => return appended,
+        };
+        let reduced = self.part(claim, batch, step, Headers::Small)?;
+        if reduced.batch.bytes() == whole.batch.bytes() {
+            return Err(refusal);
+        }
+        append(reduced).await
     }
 
     fn acknowledgement(&self, claim: &Acknowledgement) -> wire::Acknowledgement {
@@ -102,6 +138,7 @@ impl DeadLetter {
         from: &Acknowledgement,
         mut record: Record,
         mut details: RecordDetails,
+        headers: Headers,
     ) -> Result<Batch> {
         details.remove_headers(&mut record, &Self::HEADERS);
         // A dead letter must not expire, and only a table would accept that.
@@ -114,15 +151,13 @@ impl DeadLetter {
             self.attempts.to_string(),
             self.error.char_indices().take_while(fits).map(|(_, c)| c).collect(),
         ];
-        let had_large_headers = record.has_large_headers();
         let with = |count: usize| {
             let mut record = record.clone();
             let added = Self::HEADERS.iter().zip(&values).take(count);
             record
                 .headers
                 .extend(added.map(|(name, value)| ((*name).to_owned(), value.clone().into())));
-            // The record's own headers show that the cluster accepts large ones. Otherwise it may not.
-            if record.has_large_headers() && !had_large_headers {
+            if headers == Headers::Small && count > 0 && record.has_large_headers() {
                 return Err(Error::invalid(
                     "the headers may exceed the limits of earlier releases",
                 ));
@@ -244,14 +279,19 @@ impl Client {
         batch: &ReadBatch,
         letter: &DeadLetter,
     ) -> Result<()> {
-        let part = letter.part(claim, batch)?;
-        let moved = self.append_step(vec![part], vec![letter.acknowledgement(claim)], false).await;
-        moved.map(drop).map_err(|error| letter.explain(error))
+        let step = format!(
+            "{} {:?} {} {} {}",
+            claim.log, claim.incarnation, claim.cursor, claim.claim, letter.offset
+        );
+        let append = |part| async move {
+            self.append_step(vec![part], vec![letter.acknowledgement(claim)], false).await.map(drop)
+        };
+        letter.send(claim, batch, &step, append).await.map_err(|error| letter.explain(error))
     }
 
     /// Like [`Self::move_dead_letter`], for a dead-letter log in any group. It checks the claim, appends the record,
-    /// and then acknowledges it. No record is lost, but if the claim ends between the last two steps, the next
-    /// worker appends it again.
+    /// and then acknowledges it. If the claim ends between the last two steps, the log recognises the next worker's
+    /// copy by its origin, for a day.
     ///
     /// # Errors
     /// Those of [`Self::acknowledge`] and [`Self::append_with`]. Repeating the call appends nothing twice.
@@ -262,9 +302,18 @@ impl Client {
         letter: &'a DeadLetter,
     ) -> BoxFuture<'a, Result<()>> {
         let steps = async move {
-            let part = letter.part(claim, batch)?;
             self.acknowledge(&Acknowledgement { done: Vec::new(), ..claim.clone() }).await?;
-            self.append_with(&part.log, part.batch, &part.options).await?;
+            // All SDKs use this text, so that they recognise each other's dead letters.
+            let incarnation = claim.incarnation.unwrap_or(0);
+            let origin = format!("{} {incarnation} {} {}", claim.log, claim.cursor, letter.offset);
+            let append = |part: AppendPart| async move {
+                match self.append_with(&part.log, part.batch, &part.options).await {
+                    // An earlier worker's copy has another number of attempts, or another error.
+                    Err(error) if error.kind() == ErrorKind::SequenceReused => Ok(()),
+                    appended => appended.map(drop),
+                }
+            };
+            letter.send(claim, batch, &origin, append).await?;
             let counted = letter.acknowledgement(claim);
             let acknowledged = match self.send_acknowledgement(counted.clone()).await {
                 // Release 0.8.0 counts dead letters only together with their append.
@@ -290,17 +339,18 @@ mod tests {
         let from = Acknowledgement { log: "l".into(), cursor: "c".into(), ..Default::default() };
         let letter =
             DeadLetter { offset: 7, log: "d".into(), attempts: 2, error: "€".repeat(999) };
-        let headers = |record| {
-            let batch = letter.batch(&from, record, RecordDetails::default()).unwrap();
+        let within = |limits, record| {
+            let batch = letter.batch(&from, record, RecordDetails::default(), limits).unwrap();
             Records::of(batch.bytes().clone()).next().unwrap().unwrap().headers
         };
+        let headers = |record| within(Headers::Large, record);
         let again = headers(Record::new("x").with_header("dead-letter-log", "earlier"));
         let values: Vec<_> = again.iter().map(|(_, value)| value.as_ref()).collect();
         assert_eq!(values, ["l", "7", "c", "2", &"€".repeat(341)].map(str::as_bytes));
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES - 200])).len(), 4);
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES])).len(), 0);
         let many = (0..MAX_HEADERS).fold(Record::new("x"), |record, _| record.with_header("h", ""));
-        assert_eq!(headers(many.clone()).len(), MAX_HEADERS);
-        assert_eq!(headers(many.with_header("h", "")).len(), MAX_HEADERS + 6);
+        assert_eq!(within(Headers::Small, many.clone()).len(), MAX_HEADERS);
+        assert_eq!(headers(many).len(), MAX_HEADERS + 5);
     }
 }

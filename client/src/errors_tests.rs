@@ -42,6 +42,7 @@ fn a_detail_says_everything() {
         key: Some("k".into()),
         key_offset: Some(10),
         reason: wire::ErrorReason::MissingLog.into(),
+        partitions: 0,
         principal: String::new(),
         rule: String::new(),
         log: "l".to_owned(),

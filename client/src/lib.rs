@@ -92,7 +92,7 @@
 //! | `transport`, `runtime` | the seams to the network, and to tasks and time |
 //! | `security` | which nodes the client trusts, and how it authenticates |
 //! | `errors`, `position`, `bookmark`, `consistency` | types that many methods share |
-//! | `waiting` | why a call is taking long |
+//! | `waiting`, `notice` | why a call is taking long; what an answer leaves out |
 //! | `batch` | encoding records and decoding them without copies |
 //! | `logs`, `retention`, `append`, `admin`, `access` | single calls |
 //! | `producer` | appending in order and exactly once, with many batches in flight |
@@ -127,15 +127,18 @@ mod consistency;
 mod consumer;
 pub mod copy;
 mod counting;
+mod cursor_list;
 mod cursors;
 mod dead_letter;
 mod destination;
 mod errors;
 mod feed;
 mod hedge;
+mod listing;
 mod lock;
 mod logs;
 pub mod merged;
+mod notice;
 mod outbox;
 mod pipe;
 pub mod placement;
@@ -149,6 +152,7 @@ mod retention;
 mod retry;
 mod routing;
 mod runtime;
+pub mod schedule;
 mod security;
 mod session;
 mod shared_tails;
@@ -185,6 +189,7 @@ pub use commit::{Commit, KAFKA_CURSOR_PREFIX};
 pub use consistency::{Consistency, Level, OnUnmet};
 pub use consumer::{Consume, Consumer, Delivery, Jobs, MAX_DELAY, RetryDelay, TopicEvent};
 pub use counting::CountingOptions;
+pub use cursor_list::{CursorQuery, CursorsPage, ListedCursor};
 pub use cursors::{
     Acknowledgement, ClaimNotes, ClaimOptions, Claimed, CursorClaim, CursorHold, CursorInfo,
     CursorJobs, CursorMode, CursorPlace, Handed, Missed,
@@ -194,6 +199,7 @@ pub use errors::{ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Leader, 
 pub use hedge::Hedging;
 pub use lock::{Lock, LockAttempt, LockHolder, LockRequest};
 pub use logs::{CreatedLog, Fenced, LogInfo, LogOptions, LogsPage, ReadHeader, Trimmed};
+pub use notice::{Notice, NoticeKind};
 #[cfg(feature = "planted")]
 pub use outbox::plant;
 pub use outbox::{

@@ -9,10 +9,10 @@ use crate::{
     bookmark::Bookmark,
     client::Client,
     consistency::Consistency,
-    errors::{Error, Result},
+    errors::{Error, ErrorKind, Result},
     feed::{Feed, StreamRequest},
     position::Position,
-    read_progress::{ReadProgress, Start},
+    read_progress::{ReadProgress, Start, readable},
     session::{Reading, Session},
     stored::{ReadBatch, ReadRecord, packings},
     transport::Endpoint,
@@ -37,10 +37,12 @@ pub struct Read {
     session: Option<Session>,
     verify: bool,
     keep_kafka_batches: bool,
+    compacted: bool,
 }
 
 impl Client {
-    /// Reads the records that a log has now. To follow a log, use [`Client::tail`].
+    /// Reads the records that a log has now. To follow a log, use [`Client::tail`]. For all partitions of a topic,
+    /// use [`Topics::read`](crate::topic::Topics::read).
     ///
     /// ```no_run
     /// # use quorate_client::Client;
@@ -68,6 +70,7 @@ impl Client {
             session: None,
             verify: true,
             keep_kafka_batches: false,
+            compacted: false,
         }
     }
 }
@@ -97,6 +100,13 @@ impl Read {
     /// Reads only the last `n` records.
     pub fn last(mut self, n: u64) -> Self {
         self.start = Start::Last(n);
+        self
+    }
+
+    /// Also reads the records that compaction has kept below the start of a table's log. Their offsets have gaps.
+    /// It has no effect on other logs. This needs version 0.10.0.
+    pub fn compacted(mut self) -> Self {
+        self.compacted = true;
         self
     }
 
@@ -180,11 +190,21 @@ impl Read {
             }
         };
         reading.answered(&header);
-        let start = self.start.resolve(&header, header.start_offset);
-        let mut progress = ReadProgress::new(start, self.verify);
-        progress.push(first.batches);
+        self.client.note_omissions(&self.log, "read", header.partitions, header.skips_compacted);
+        let readable = readable(&header, self.compacted);
+        let start = self.start.resolve(&readable, readable.start);
         let end = self.to_offset.unwrap_or(u64::MAX).min(header.next_offset);
+        // A node that sends compacted records says how far it has got among them.
+        let begins_compacted = start.is_some_and(|start| start < header.start_offset.min(end));
+        if self.compacted && begins_compacted && first.filtered_to.is_none() {
+            let why = "this node leaves out the records that compaction has kept; upgrade it to \
+                       version 0.10.0";
+            return Err(Error::of(ErrorKind::Unsupported, why).at(feed.endpoint().as_str()));
+        }
+        let mut progress = ReadProgress::new(start, self.verify).compacted(self.compacted, &header);
+        progress.push(first);
         Ok(Reader {
+            compacted: self.compacted,
             keep_kafka_batches: self.keep_kafka_batches,
             feed,
             progress,
@@ -211,6 +231,7 @@ impl Read {
             consistency: Some(required.to_wire()),
             incarnation: self.incarnation,
             packings: packings(self.keep_kafka_batches),
+            compacted: self.compacted,
         };
         let resume_timeout = Some(self.client.timeout());
         Feed::open(
@@ -233,6 +254,7 @@ pub struct Reader {
     feed: Feed,
     progress: ReadProgress,
     keep_kafka_batches: bool,
+    compacted: bool,
     end: u64,
     /// `None`: no limit.
     records_left: Option<u64>,
@@ -305,6 +327,7 @@ impl Reader {
                 return Ok(None);
             }
             let keep_kafka_batches = self.keep_kafka_batches;
+            let compacted = self.compacted;
             let Self { feed, progress, end, records_left, bytes_left, start, log, header, .. } =
                 self;
             let rest = || {
@@ -327,10 +350,11 @@ impl Reader {
                     } else {
                         packings(keep_kafka_batches)
                     },
+                    compacted,
                 })
             };
             match feed.next(rest).await? {
-                Some(message) => progress.push(message.batches),
+                Some(message) => progress.push(message),
                 // There may be no record after the timestamp.
                 None if progress.next_offset().is_none() => return Ok(None),
                 None => {

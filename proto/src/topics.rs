@@ -4,7 +4,10 @@
 //! these attributes is a topic of one partition. Stored data depends on all of this, so none of it
 //! may change.
 
-use crate::v1::LogInfo;
+use crate::{
+    reserved::{CLUSTER_LOG_PREFIX, KAFKA_LOG_PREFIX},
+    v1::LogInfo,
+};
 
 /// With the longest name, the last partition's log just has a valid name.
 pub const MAX_PARTITIONS: u32 = 10_000;
@@ -20,6 +23,9 @@ pub const PARTITIONS: &str = "kafka.partitions";
 pub const CREATED: &str = "kafka.created";
 /// Of `T`: the partitions from [`CREATED`] on are being created.
 pub const CREATING: &str = "kafka.creating";
+/// Of `T`: its recent growths, the latest first and separated by commas. Each is the number of partitions before it,
+/// `@`, and its time in milliseconds since the Unix epoch.
+pub const GROWN_FROM: &str = "kafka.grown_from";
 /// Of `T`: its deletion has begun.
 pub const DELETING: &str = "kafka.deleting";
 /// Of `T`: some of the logs may not have the limits that the settings ask for yet.
@@ -30,6 +36,10 @@ pub const COMPACTS: &str = "kafka.compacts";
 pub const SETTING: &str = "kafka.config.";
 /// Of `T/n`: the id of its topic.
 pub const PARTITION_OF: &str = "kafka.partition_of";
+/// Of the first few `T/n`: the version of the attributes of `T` from which the topic's settings were saved here.
+pub const SAVED: &str = "kafka.saved";
+/// Of the same logs, followed by a setting's name, or by `compacts` for [`COMPACTS`].
+pub const SAVED_SETTING: &str = "kafka.saved.";
 
 /// The name of a partition's log.
 #[must_use]
@@ -59,13 +69,13 @@ pub fn is_topic_name(name: &str) -> bool {
 /// Whether Quorate keeps this log for its own use.
 #[must_use]
 pub fn is_internal(log: &str) -> bool {
-    log.starts_with("_kafka/") || log.starts_with("_quorate/")
+    log.starts_with(KAFKA_LOG_PREFIX) || log.starts_with(CLUSTER_LOG_PREFIX)
 }
 
 /// Whether this log holds the state of one site's Kafka gateways, which no link copies.
 #[must_use]
 pub fn is_site_local(log: &str) -> bool {
-    log.starts_with("_kafka/")
+    log.starts_with(KAFKA_LOG_PREFIX)
 }
 
 /// The value of one attribute.

@@ -10,27 +10,47 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
+use crate::whole_topics;
+
 /// The worker that stays open from `join` to `leave`.
 static MEMBER: Mutex<Option<Consumer>> = Mutex::const_new(None);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "snake_case", tag = "call")]
 pub enum Command {
-    Create { log: String, partitions: u32 },
-    Send { log: String, records: Vec<String> },
-    Join { log: String, cursor: String, lease_ms: u64, partitions: usize },
+    Create {
+        log: String,
+        partitions: u32,
+        #[serde(default)]
+        table: bool,
+        #[serde(default)]
+        defaults: bool,
+    },
+    Send {
+        log: String,
+        records: Vec<String>,
+    },
+    Join {
+        log: String,
+        cursor: String,
+        lease_ms: u64,
+        partitions: usize,
+    },
     Leave {},
+    #[serde(untagged)]
+    Whole(Box<whole_topics::Command>),
 }
 
 pub async fn run(client: &Client, command: Command) -> Result<Value> {
     let mut member = MEMBER.lock().await;
     match command {
-        Command::Create { log, partitions } => {
-            client
-                .topics()
-                .create(&Topic::new(&log, partitions, Settings::default()))
+        Command::Create { log, partitions, table, defaults } => {
+            create(client, &log, partitions, table, defaults)
                 .await
                 .map_err(TopicError::into_error)?;
+        }
+        Command::Whole(command) => {
+            return whole_topics::run(client, *command).await.map_err(TopicError::into_error);
         }
         Command::Send { log, records } => return send(client, &log, records).await,
         Command::Join { log, cursor, lease_ms, partitions } => {
@@ -47,8 +67,26 @@ pub async fn run(client: &Client, command: Command) -> Result<Value> {
     Ok(json!({}))
 }
 
+async fn create(
+    client: &Client,
+    name: &str,
+    partitions: u32,
+    is_table: bool,
+    with_defaults: bool,
+) -> Result<(), TopicError> {
+    let topics = client.topics();
+    let mut settings = match with_defaults {
+        true => topics.defaults().await?.for_topics().clone(),
+        false => Settings::default(),
+    };
+    if is_table {
+        settings.set("cleanup.policy", "compact")?;
+    }
+    topics.create(&Topic::new(name, partitions, settings)).await
+}
+
 /// Sends each record with the text before its colon as the key, without waiting for each answer.
-async fn send(client: &Client, topic: &str, records: Vec<String>) -> Result<Value> {
+pub async fn send(client: &Client, topic: &str, records: Vec<String>) -> Result<Value> {
     let producer = client.topic_producer(topic).await?;
     let mut all = Vec::new();
     for value in records {

@@ -11,6 +11,7 @@ use crate::{
     append::AckLevel,
     errors::{Error, Result},
     hedge::{Budget, Hedging},
+    notice::{self, Notice, Notices},
     replicas::Route,
     retry::RetryPolicy,
     routing::Routing,
@@ -50,6 +51,7 @@ pub struct ClientBuilder {
     pack_batches: bool,
     transport: Option<Arc<dyn Transport>>,
     on_waiting: Option<Listener>,
+    on_notice: Option<notice::Listener>,
     security: security::Settings,
     pub(crate) other_sites: Vec<ClientBuilder>,
     pub(crate) site_options: sites::Options,
@@ -71,6 +73,7 @@ impl Default for ClientBuilder {
             pack_batches: true,
             transport: None,
             on_waiting: None,
+            on_notice: None,
             security: security::Settings::default(),
             other_sites: Vec::new(),
             site_options: sites::Options::default(),
@@ -191,6 +194,14 @@ impl ClientBuilder {
     #[must_use]
     pub fn on_waiting(mut self, listener: impl Fn(&Waiting<'_>) + Send + Sync + 'static) -> Self {
         self.on_waiting = Some(Arc::new(listener));
+        self
+    }
+
+    /// Calls `listener` when a call has left something out, such as a topic's other partitions. It gets each kind of
+    /// notice once for each log, and must not block. By default, notices are warnings of the `tracing` crate.
+    #[must_use]
+    pub fn on_notice(mut self, listener: impl Fn(&Notice) + Send + Sync + 'static) -> Self {
+        self.on_notice = Some(Arc::new(listener));
         self
     }
 
@@ -347,6 +358,7 @@ impl ClientBuilder {
                 sites: sites.map(OnceLock::from).unwrap_or_default(),
                 sorting,
                 hedging: self.hedging.map(|hedging| Mutex::new(Budget::new(hedging))),
+                notices: Arc::new(Notices::new(self.on_notice)),
                 ..Shared::new(first, self.retry, self.on_waiting)
             }),
             producers: Arc::default(),
@@ -355,6 +367,7 @@ impl ClientBuilder {
             pinned: None,
             acknowledgement: AckLevel::default(),
             has_breaker: false,
+            names_single_logs: false,
         })
     }
 }

@@ -101,7 +101,8 @@ impl Client {
     }
 
     /// Works on the records of a topic, in order for each key. Workers with the same cursor name
-    /// share the partitions evenly, including those that are added later.
+    /// share the partitions evenly, including those that are added later. In a compacted topic, they
+    /// also get the records that compaction has kept, so offsets may have gaps.
     ///
     /// Each partition has an ordered cursor. Its next delivery comes only when the previous one is
     /// acknowledged or given back, so a program may work on all its deliveries concurrently.
@@ -120,7 +121,7 @@ impl Client {
     /// # }
     /// ```
     pub fn consume_topic(&self, topic: &str, cursor: &str) -> Consume {
-        Consume { is_topic: true, ..self.consume(topic, cursor) }
+        Consume { is_topic: true, ..self.single_logs().consume(topic, cursor) }
     }
 }
 

@@ -85,7 +85,8 @@ impl Delivery {
     /// On a shared cursor, they end once the claim has taken a second, and idle workers get the rest. That applies if
     /// the consumer has a [time limit](Consume::job_timeout), or has acknowledged records and never appended results.
     pub fn records(&self) -> impl Iterator<Item = Result<ReadRecord>> + Send + use<> {
-        let (lost, mut jobs) = (self.lost.clone(), self.progress.jobs(self.batch.offsets(), None));
+        let lost = self.lost.clone();
+        let mut jobs = self.progress.jobs(self.batch.offsets(), None);
         self.batch.records().take_while(move |_| !lost.get() && jobs.next().is_some())
     }
 

@@ -94,7 +94,8 @@ impl Progress {
         if is_kept {
             state.since.get_or_insert_with(runtime::now);
             state.begun_to = state.begun_to.max(offsets.end);
-            (state.delivered_to, state.is_iterated) = (offsets.end, false);
+            state.delivered_to = offsets.end;
+            state.is_iterated = false;
         }
         is_kept
     }
@@ -205,7 +206,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_records_that_an_iterator_has_yet_to_give_are_returned() {
-        let (whole, stepwise, peeked) = (delivered(10..20), delivered(10..20), delivered(10..20));
+        let whole = delivered(10..20);
+        let stepwise = delivered(10..20);
+        let peeked = delivered(10..20);
         let mut jobs = stepwise.jobs(10..20, None);
         assert_eq!([jobs.next(), jobs.next()], [Some(10), Some(11)]);
         assert_eq!(peeked.jobs(10..20, None).next(), Some(10));
@@ -213,7 +216,9 @@ mod tests {
         runtime::sleep(SECOND).await;
         let rests = [&whole, &stepwise, &peeked].map(|progress| progress.return_rest(SECOND));
         assert_eq!(rests, [Some(20), Some(12), Some(20)]);
-        assert_eq!((jobs.next(), stepwise.unused(), stepwise.begin(10..20)), (None, 8, 10..12));
+        assert_eq!(jobs.next(), None);
+        assert_eq!(stepwise.unused(), 8);
+        assert_eq!(stepwise.begin(10..20), 10..12);
         assert!(!whole.reserve(&(20..30)));
     }
 
@@ -223,7 +228,8 @@ mod tests {
         progress.acknowledge(9);
         let jobs = progress.jobs(0..9, None);
         runtime::sleep(SECOND).await;
-        assert_eq!((progress.return_rest(SECOND), jobs.count()), (Some(9), 9));
+        assert_eq!(progress.return_rest(SECOND), Some(9));
+        assert_eq!(jobs.count(), 9);
     }
 
     #[tokio::test(start_paused = true)]

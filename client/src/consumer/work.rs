@@ -10,6 +10,7 @@ use crate::{
     consistency::Consistency,
     cursors::{Claimed, CursorMode, Handed},
     errors::{Effect, Error, ErrorKind, Result},
+    notice::NoticeKind,
     reader::Reader,
     runtime::{self, Instant},
     stored::ReadBatch,
@@ -39,8 +40,11 @@ pub(super) enum Work {
     Ordered {
         claim: u64,
         tailer: Box<Tailer>,
+        /// The offset of the record that has been delivered `deliveries` times.
         first: u64,
         deliveries: u32,
+        /// Nothing has been read yet, so `first` may be in a gap that compaction has left.
+        is_new: bool,
         /// Records below this offset are delivered one by one.
         suspects_end: u64,
         /// Read, and not delivered yet.
@@ -65,13 +69,19 @@ impl Claimant {
         self.settings.claim.max_records = self.settings.max_records.unwrap_or(self.size.get());
         let Consume { client, log, cursor, claim, .. } = &self.settings;
         self.claiming = true;
-        // A limit tells the cluster that the log and its dead letters must stay in one group.
-        let limit = if self.settings.is_topic { 0 } else { self.settings.max_deliveries() };
-        let claimed = client.claim_with_notes(log, cursor, claim, limit).await;
+        // A limit of deliveries would tell the cluster that a partition and its dead letters must stay in one group.
+        let claimed = if self.settings.is_topic {
+            client.claim_compacted(log, cursor, claim).await
+        } else {
+            client.claim_with_notes(log, cursor, claim, self.settings.max_deliveries()).await
+        };
         self.claiming = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
         let (claimed, notes) = claimed?;
         self.keeper.outage.note(None);
         self.keeper.begin(&claimed, notes.takes_untried);
+        if notes.skips_compacted && self.settings.is_topic {
+            client.shared.notices.give(log, "consume", NoticeKind::SkipsCompacted);
+        }
         if notes.is_full && !self.is_full {
             tracing::warn!(log, cursor, "the cursor is full, and hands out no new records");
             self.settings.on_full.iter().for_each(|Callback(report)| report());
@@ -101,13 +111,14 @@ impl Claimant {
                 let consistency = Consistency::eventual().at_least(claimed.position.clone());
                 let tail = client.tail(log).from_offset(first.from_offset).consistency(consistency);
                 let tail = tail.incarnation(claimed.incarnation).on_trimmed(OnTrimmed::Skip);
-                let tail = if self.settings.is_topic { tail.shared() } else { tail };
+                let tail = if self.settings.is_topic { tail.shared().compacted() } else { tail };
                 let is_last = self.is_last(first);
                 Work::Ordered {
                     claim,
                     tailer: Box::new(tail.resume_timeout(None).open().await?),
                     first: first.from_offset,
                     deliveries: first.deliveries,
+                    is_new: true,
                     suspects_end: if is_last { first.from_offset + SUSPECTS } else { 0 },
                     unread: None,
                     progress,
@@ -173,11 +184,32 @@ impl Claimant {
                     }
                 }
             }
-            Work::Ordered { claim, tailer, first, deliveries, suspects_end, unread, progress } => {
+            Work::Ordered {
+                claim,
+                tailer,
+                first,
+                deliveries,
+                is_new,
+                suspects_end,
+                unread,
+                progress,
+            } => {
                 let Some(rest) = unread else {
                     match tailer.next().await? {
-                        TailEvent::Batch(batch) => *unread = Some(batch),
-                        TailEvent::Gap(offsets) => self.missed.skipped(offsets),
+                        TailEvent::Batch(batch) => {
+                            if std::mem::take(is_new) {
+                                let start = batch.offsets().start;
+                                if *suspects_end > *first {
+                                    *suspects_end = start + SUSPECTS;
+                                }
+                                *first = start;
+                            }
+                            *unread = Some(batch);
+                        }
+                        TailEvent::Gap(offsets) => {
+                            *is_new = false;
+                            self.missed.skipped(offsets);
+                        }
                         TailEvent::Header(_) => {}
                         TailEvent::Rows(_) | TailEvent::Advanced(_) => {
                             unreachable!("the tail is for all records")

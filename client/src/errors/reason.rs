@@ -24,10 +24,16 @@ pub enum ErrorReason {
     MissingLog(String),
     /// The [circuit breaker](crate::Client::with_circuit_breaker) has found that no node serves this group.
     MissingGroup(u32),
+    /// This log is full. Only a higher limit or a trim frees capacity.
+    FullLog(String),
+    /// This log is full until its cursors have acknowledged its oldest records.
+    FullQueue(String),
     /// There is no such topic, or it has fewer partitions.
     UnknownTopic,
     /// A partition's log is missing, and may have had records.
     LostPartition,
+    /// The call means a whole topic, and can't be made in one step because the topic has several partitions.
+    Partitioned,
     /// The connection has failed, possibly because of its TLS settings.
     Connection(ConnectionFailure),
 }
@@ -45,7 +51,10 @@ impl ErrorReason {
             wire::ErrorReason::MissingRule => {
                 Self::MissingRule { principal: detail.principal.clone(), rule: detail.rule.clone() }
             }
+            wire::ErrorReason::FullLog => Self::FullLog(detail.log.clone()),
+            wire::ErrorReason::FullQueue => Self::FullQueue(detail.log.clone()),
             wire::ErrorReason::MissingLog => Self::MissingLog(detail.log.clone()),
+            wire::ErrorReason::Partitioned => Self::Partitioned,
         })
     }
 }

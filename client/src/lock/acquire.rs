@@ -99,7 +99,7 @@ impl Client {
     pub fn lock(&self, name: &str) -> LockRequest {
         let create = Some((CursorMode::Ordered, CursorPlace::Oldest));
         LockRequest {
-            client: self.clone(),
+            client: self.single_logs(),
             log: format!("{LOCK_PREFIX}{name}"),
             options: ClaimOptions { create, ..ClaimOptions::default() },
             claim: None,

@@ -17,8 +17,30 @@ use crate::{
     cursors::Acknowledgement,
     errors::{Effect, Error, ErrorKind, Result, of_older_node},
     retry::Safety,
+    session::Session,
     transport::{Endpoint, Transport},
 };
+
+/// A [`Write`] that is ready to be sent.
+#[derive(Clone)]
+pub(super) struct Part {
+    pub wire: wire::AppendPart,
+    /// The session that has to see its result.
+    pub session: Option<Session>,
+    /// See [`Table::look_up_partitions`](super::Table::look_up_partitions).
+    pub looks_up_partitions: bool,
+    /// It depends on one log's writer epoch, end or producer sequence.
+    pub needs_one_log: bool,
+}
+
+/// How parts are sent.
+#[derive(Clone, Copy)]
+pub(super) enum Step<'a> {
+    /// With producer ids of the client.
+    ExactlyOnce,
+    /// With only their own producer ids.
+    With { acknowledgements: &'a [Acknowledgement], receipt: bool },
+}
 
 impl Client {
     /// Commits writes to several tables in one atomic step, exactly once. Returns one result for
@@ -29,12 +51,41 @@ impl Client {
     /// # Errors
     /// The same as [`Write::commit`], and [`CrossGroup`](ErrorKind::CrossGroup).
     pub async fn write_tables(&self, writes: Vec<Write>) -> Result<Vec<Appended>> {
-        let (sessions, parts): (Vec<_>, Vec<_>) =
-            writes.into_iter().map(Write::into_part).collect::<Result<_>>()?;
-        self.check_support(&parts).await?;
+        Ok(self.commit_writes(writes, Step::ExactlyOnce).await?.appended)
+    }
+
+    /// Sends the parts to the logs that they name. The receipt is empty unless the step asks for it.
+    pub(super) async fn send_parts(
+        &self,
+        parts: &[Part],
+        step: Step<'_>,
+    ) -> Result<(Vec<Appended>, Receipt)> {
+        self.check_support(parts).await?;
+        let sent = match step {
+            Step::ExactlyOnce => {
+                let sent = self.send_exactly_once(parts).await;
+                sent.map(|all| (all, Receipt { durable_on: Vec::new() }))
+            }
+            Step::With { acknowledgements, receipt } => {
+                let acknowledgements =
+                    acknowledgements.iter().map(Acknowledgement::to_wire).collect();
+                let copies = AtomicU32::new(0);
+                self.append_parts(on_wire(parts), acknowledgements, receipt, &copies).await
+            }
+        };
+        let (all, receipt) = sent.map_err(|error| of_older_node(error, &on_wire(parts)))?;
+        for (part, appended) in parts.iter().zip(&all) {
+            if let Some(session) = &part.session {
+                session.observe(&part.wire.log, appended);
+            }
+        }
+        Ok((all, receipt))
+    }
+
+    async fn send_exactly_once(&self, parts: &[Part]) -> Result<Vec<Appended>> {
         let mut reuse = true;
         loop {
-            let mut sent = parts.clone();
+            let mut sent = on_wire(parts);
             let leases: Vec<_> =
                 sent.iter_mut().map(|part| self.shared.writers.lease(part, reuse)).collect();
             let copies = AtomicU32::new(0);
@@ -47,14 +98,10 @@ impl Client {
             };
             let error = match result {
                 Ok(mut all) => {
-                    let each = parts.iter().zip(&sessions).zip(leases).zip(&mut all);
-                    for (((part, session), lease), appended) in each {
+                    for ((part, lease), appended) in parts.iter().zip(leases).zip(&mut all) {
                         if let Some(lease) = lease {
-                            lease.appended(&part.log, copies.load(Ordering::Relaxed));
+                            lease.appended(&part.wire.log, copies.load(Ordering::Relaxed));
                             appended.deduplicated = false;
-                        }
-                        if let Some(session) = session {
-                            session.observe(&part.log, appended);
                         }
                     }
                     return Ok(all);
@@ -75,10 +122,10 @@ impl Client {
             for (part, lease) in parts.iter().zip(leases) {
                 // With another effect, the sequence may be used up.
                 if let Some(lease) = lease.filter(|_| error.effect() == Effect::None) {
-                    lease.release(&part.log);
+                    lease.release(&part.wire.log);
                 }
             }
-            return Err(of_older_node(error, &parts));
+            return Err(error);
         }
     }
 
@@ -92,7 +139,8 @@ impl Client {
         writes: Vec<Write>,
         acknowledgements: &[Acknowledgement],
     ) -> Result<Vec<Appended>> {
-        Ok(self.write_step(writes, acknowledgements, false).await?.0)
+        let step = Step::With { acknowledgements, receipt: false };
+        Ok(self.commit_writes(writes, step).await?.appended)
     }
 
     /// Like [`Self::write_and_acknowledge`], and also returns which voters have the records on disk.
@@ -104,39 +152,18 @@ impl Client {
         writes: Vec<Write>,
         acknowledgements: &[Acknowledgement],
     ) -> Result<(Vec<Appended>, Receipt)> {
-        self.write_step(writes, acknowledgements, true).await
-    }
-
-    async fn write_step(
-        &self,
-        writes: Vec<Write>,
-        acknowledgements: &[Acknowledgement],
-        receipt: bool,
-    ) -> Result<(Vec<Appended>, Receipt)> {
-        let (sessions, parts): (Vec<_>, Vec<_>) =
-            writes.into_iter().map(Write::into_part).collect::<Result<_>>()?;
-        self.check_support(&parts).await?;
-        let logs: Vec<_> = parts.iter().map(|part| part.log.clone()).collect();
-        let acks = acknowledgements.iter().map(Acknowledgement::to_wire).collect();
-        let (all, receipt) = self
-            .append_parts(parts.clone(), acks, receipt, &AtomicU32::new(0))
-            .await
-            .map_err(|error| of_older_node(error, &parts))?;
-        for ((session, log), appended) in sessions.iter().zip(&logs).zip(&all) {
-            if let Some(session) = session {
-                session.observe(log, appended);
-            }
-        }
-        Ok((all, receipt))
+        let step = Step::With { acknowledgements, receipt: true };
+        let written = self.commit_writes(writes, step).await?;
+        Ok((written.appended, written.receipt))
     }
 
     /// Nodes before 0.8.0 would ignore the conditions of a write and append it. So a client looks
     /// up the log first, until it has seen a table in the cluster.
-    async fn check_support(&self, parts: &[wire::AppendPart]) -> Result<()> {
+    async fn check_support(&self, parts: &[Part]) -> Result<()> {
         let needs_table = |part: &&wire::AppendPart| {
             part.conditions.as_ref().is_some_and(|it| it.table || !it.keys.is_empty())
         };
-        match parts.iter().find(needs_table) {
+        match parts.iter().map(|part| &part.wire).find(needs_table) {
             Some(part) if !self.shared.has_seen_table.load(Ordering::Relaxed) => {
                 Box::pin(self.find_table(&part.log)).await
             }
@@ -204,4 +231,8 @@ impl Client {
             Appended::from_wire(answer)
         })
     }
+}
+
+fn on_wire(parts: &[Part]) -> Vec<wire::AppendPart> {
+    parts.iter().map(|part| part.wire.clone()).collect()
 }

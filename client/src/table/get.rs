@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, ready};
 use quorate_proto::v1::{self as wire, ReadHeader};
 
 use super::{Row, Table};
@@ -14,8 +14,13 @@ use crate::{
     errors::Result,
     logs::present,
     position::Position,
+    runtime,
     session::Reading,
+    topic::{Lookup, TopicError},
 };
+
+/// How long a get waits for its bookmark before it checks whether that is of another partition.
+const BOOKMARK_DELAY: Duration = Duration::from_millis(100);
 
 /// The result of [`Table::get`].
 #[derive(Clone, Debug)]
@@ -27,6 +32,8 @@ pub struct Found {
     pub header: ReadHeader,
     /// A [`Cache`](super::Cache) answered from memory.
     pub local: bool,
+    /// The partitions of a topic that could not be searched. They may have newer rows.
+    pub unanswered: Vec<u32>,
 }
 
 /// The result of [`Table::get_many`].
@@ -39,6 +46,8 @@ pub struct FoundMany {
     pub header: ReadHeader,
     /// A [`Cache`](super::Cache) answered from memory.
     pub local: bool,
+    /// The partitions of a topic that could not be searched. They may have newer rows.
+    pub unanswered: Vec<u32>,
 }
 
 impl Found {
@@ -82,7 +91,8 @@ impl FoundMany {
 
     /// The answer to a request for one key.
     pub(super) fn into_one(mut self) -> Found {
-        Found { row: self.rows.pop(), header: self.header, local: self.local }
+        let row = self.rows.pop();
+        Found { row, header: self.header, local: self.local, unanswered: self.unanswered }
     }
 }
 
@@ -94,11 +104,13 @@ impl Table {
     /// - [`Invalid`](crate::ErrorKind::Invalid) if the log is not a table, or the key is too long
     /// - [`Deadline`](crate::ErrorKind::Deadline) or [`TooStale`](crate::ErrorKind::TooStale) if
     ///   the consistency could not be met
+    /// - in a topic, a partition's error if no other has the key
     pub async fn get(&self, key: impl Into<Bytes>, consistency: &Consistency) -> Result<Found> {
         Ok(self.get_keys(vec![key.into()], consistency).await?.into_one())
     }
 
-    /// Returns the rows of 1 to [`MAX_GET_KEYS`](super::MAX_GET_KEYS) keys, all from one state.
+    /// Returns the rows of 1 to [`MAX_GET_KEYS`](super::MAX_GET_KEYS) keys, all from one state. In a topic, each
+    /// partition is read at its own moment.
     ///
     /// # Errors
     /// The same as [`Self::get`], and [`Invalid`](crate::ErrorKind::Invalid) if there are no keys or
@@ -113,7 +125,55 @@ impl Table {
     }
 
     async fn get_keys(&self, keys: Vec<Bytes>, consistency: &Consistency) -> Result<FoundMany> {
-        self.ask(keys, &mut Reading::new(self.session.as_ref(), &self.name, consistency)).await
+        let found = match self.look_up(&keys, consistency).await? {
+            Lookup::Plain(found) => *found,
+            Lookup::Searched(search) => search.found(&keys)?,
+        };
+        self.client.note_unanswered(self.name(), "get", &found.unanswered);
+        Ok(found)
+    }
+
+    /// Like [`Self::get_many`], but returns the answer of each partition if the table is a topic.
+    ///
+    /// # Errors
+    /// The same as [`Self::get_many`]. In a topic, it is enough that one partition answers.
+    pub fn look_up<'a>(
+        &'a self,
+        keys: &'a [Bytes],
+        consistency: &'a Consistency,
+    ) -> BoxFuture<'a, Result<Lookup>> {
+        Box::pin(async move {
+            let mut reading = Reading::new(self.session.as_ref(), &self.name, consistency);
+            let mut plain = self.ask(keys.to_vec(), &mut reading);
+            if self.client.names_single_logs() {
+                return Ok(Lookup::Plain(Box::new(plain.await?)));
+            }
+            // Partition 0 refuses the incarnation of another partition, and waits for its bookmark.
+            let may_mean_another =
+                self.incarnation.is_some() || consistency.required_bookmark().is_some();
+            let answer = if self.looks_up_partitions {
+                None
+            } else if may_mean_another {
+                runtime::timeout(BOOKMARK_DELAY, &mut plain).await
+            } else {
+                Some((&mut plain).await)
+            };
+            match answer {
+                Some(Ok(found)) if found.header.partitions <= 1 => {
+                    return Ok(Lookup::Plain(Box::new(found)));
+                }
+                Some(Err(error)) if !may_mean_another => return Err(error),
+                Some(answer) => plain = Box::pin(ready(answer)),
+                None => {}
+            }
+            let topics = self.topics();
+            let lookup = topics.get_or_search(self.name(), keys, consistency, plain).await;
+            let lookup = lookup.map_err(TopicError::into_error)?;
+            if let (Lookup::Searched(search), Some(incarnation)) = (&lookup, self.incarnation) {
+                search.check_incarnation(incarnation)?;
+            }
+            Ok(lookup)
+        })
     }
 
     /// Asks the cluster.
@@ -138,7 +198,8 @@ impl Table {
                         client.learn_level(log, reading.required(), &header);
                         reading.answered(&header);
                         let rows = Row::all_from_wire(answer.rows)?;
-                        return Ok(FoundMany { rows, header, local: false });
+                        let unanswered = Vec::new();
+                        return Ok(FoundMany { rows, header, local: false, unanswered });
                     }
                     Err(error) => reading.refused(error).await?,
                 }

@@ -28,7 +28,14 @@
 //! | keep a copy up to date | [`Table::follow`] |
 //! | read from memory, with a proven age | [`Table::cached`] |
 //!
-//! In the source, `writers` has the producer ids that make writes safe to repeat.
+//! # Topics
+//!
+//! The partitions of a compacted [topic](crate::topic) are tables. With the topic's name, gets and writes search all
+//! partitions for their keys. A get returns the row that was written last. A write changes every partition that has its
+//! key, and a new key goes to [its usual partition](crate::topic::partition_for). Scans, followers and caches cover
+//! only partition 0. [`Table::partition`] names one partition.
+//!
+//! In the source, `writers` has the producer ids that make writes safe to repeat, and `route` finds a write's partition.
 
 mod cache;
 mod commit;
@@ -37,6 +44,7 @@ mod expiry;
 mod follow;
 mod get;
 mod prefix;
+mod route;
 mod row;
 mod scan;
 mod write;
@@ -52,10 +60,15 @@ pub use prefix::DeletedRows;
 pub use quorate_proto::v1::{RowBatch, TableInfo};
 pub use row::{KeyFilter, Row};
 pub use scan::{Scan, Scanner};
-pub use write::{Expect, Write};
+pub use write::{Committed, Expect, Write};
 pub(crate) use writers::Writers;
 
-use crate::{client::Client, consistency::Consistency, session::Session};
+use crate::{
+    client::Client,
+    consistency::Consistency,
+    session::Session,
+    topic::{Topics, log_name},
+};
 
 /// Longest key of a row, in bytes.
 pub const MAX_TABLE_KEY_BYTES: usize = 4 * 1024;
@@ -72,13 +85,20 @@ pub struct Table {
     name: Arc<str>,
     incarnation: Option<u64>,
     session: Option<Session>,
+    looks_up_partitions: bool,
 }
 
 impl Client {
     /// Returns a handle to a table, without checking that the table exists.
     #[must_use]
     pub fn table(&self, name: &str) -> Table {
-        Table { client: self.clone(), name: name.into(), incarnation: None, session: None }
+        Table {
+            client: self.clone(),
+            name: name.into(),
+            incarnation: None,
+            session: None,
+            looks_up_partitions: false,
+        }
     }
 }
 
@@ -95,6 +115,29 @@ impl Table {
     pub fn incarnation(mut self, incarnation: u64) -> Self {
         self.incarnation = Some(incarnation);
         self
+    }
+
+    /// Returns a handle to one partition of the topic that has this table's name. Its calls search no other
+    /// partition. Partition 0 of a plain table is that table.
+    #[must_use]
+    pub fn partition(&self, index: u32) -> Self {
+        Self {
+            client: self.client.single_logs(),
+            name: log_name(&self.name, index).into(),
+            ..self.clone()
+        }
+    }
+
+    /// Asks with each get and write whether the table is a topic. Nodes before version 0.10.0 don't say so in their
+    /// answers, so without this extra call, gets and writes use only partition 0 until the upgrade is finished.
+    #[must_use]
+    pub fn look_up_partitions(mut self) -> Self {
+        self.looks_up_partitions = true;
+        self
+    }
+
+    fn topics(&self) -> Topics {
+        self.client.topics().within(self.session.clone())
     }
 
     /// Makes all reads and writes part of a session.

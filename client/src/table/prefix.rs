@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use quorate_proto::v1 as wire;
+use quorate_proto::{topics::partition_count, v1 as wire};
 
 use super::Table;
 use crate::{
@@ -11,8 +11,10 @@ use crate::{
     call::{Call, rpc},
     consistency::Consistency,
     errors::{Effect, Error, ErrorKind, Result},
+    logs::LogInfo,
     position::Position,
     retry::Safety,
+    topic::PrefixDeletion,
 };
 
 /// The result of [`Table::delete_prefix`].
@@ -30,14 +32,15 @@ pub struct DeletedRows {
 impl Table {
     /// Deletes the rows whose keys start with `prefix`; the empty prefix deletes all. Rows that are
     /// written during the call may stay. It takes atomic steps of up to 1000 keys, and appends a
-    /// deletion for each row. It needs the permissions `append` and `read`.
+    /// deletion for each row. It needs the permissions `append` and `read`. In a topic, it covers one
+    /// partition after the other.
     ///
     /// # Errors
     /// The same as [`Write::commit`](super::Write::commit), and
     /// [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.9.0. If some rows were
     /// deleted, the effect is unknown: call it again for the others.
     pub async fn delete_prefix(&self, prefix: impl Into<Bytes>) -> Result<DeletedRows> {
-        self.delete_rows(prefix.into(), None).await
+        self.delete_in_topic(prefix.into(), None).await
     }
 
     /// Like [`Self::delete_prefix`], for a table that was [fenced](crate::Client::fence).
@@ -49,17 +52,49 @@ impl Table {
         prefix: impl Into<Bytes>,
         writer_epoch: u64,
     ) -> Result<DeletedRows> {
-        self.delete_rows(prefix.into(), Some(writer_epoch)).await
+        self.delete_in_topic(prefix.into(), Some(writer_epoch)).await
     }
 
-    pub(crate) fn delete_rows(
+    fn delete_in_topic(
         &self,
         prefix: Bytes,
         writer_epoch: Option<u64>,
     ) -> BoxFuture<'_, Result<DeletedRows>> {
         Box::pin(async move {
-            let (log, _) =
-                self.client.describe_log(self.name(), &Consistency::linearizable()).await?;
+            let log = self.describe().await?;
+            if self.client.names_single_logs() || partition_count(&log).is_none_or(|n| n == 1) {
+                return self.delete_rows_of(log, prefix, writer_epoch).await;
+            }
+            let deletion = PrefixDeletion {
+                prefix,
+                partition: None,
+                incarnation: self.incarnation,
+                writer_epoch,
+            };
+            self.topics().delete_prefix(self.name(), &deletion).await
+        })
+    }
+
+    async fn describe(&self) -> Result<LogInfo> {
+        Ok(self.client.describe_log(self.name(), &Consistency::linearizable()).await?.0)
+    }
+
+    /// Deletes the rows in this one log.
+    pub(crate) async fn delete_rows(
+        &self,
+        prefix: Bytes,
+        writer_epoch: Option<u64>,
+    ) -> Result<DeletedRows> {
+        self.delete_rows_of(self.describe().await?, prefix, writer_epoch).await
+    }
+
+    fn delete_rows_of(
+        &self,
+        log: LogInfo,
+        prefix: Bytes,
+        writer_epoch: Option<u64>,
+    ) -> BoxFuture<'_, Result<DeletedRows>> {
+        Box::pin(async move {
             let mut request = wire::DeleteRowsRequest {
                 log: log.name,
                 prefix,

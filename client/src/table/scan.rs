@@ -35,7 +35,8 @@ pub struct Scan {
 }
 
 impl Table {
-    /// Reads many rows, all from one state of the table.
+    /// Reads many rows, all from one state of the table. For all partitions of a topic, use
+    /// [`Topics::scan`](crate::topic::Topics::scan).
     ///
     /// ```no_run
     /// # async fn list(users: quorate_client::table::Table) -> Result<(), quorate_client::Error> {
@@ -154,6 +155,7 @@ impl Scan {
             client.learn(log, &endpoint, &header);
             client.learn_level(log, reading.required(), &header);
             reading.answered(&header);
+            client.note_omissions(log, "scan", header.partitions, false);
             let answers = Ok(Some(answers.into()));
             let rows = Vec::new().into_iter();
             let transport = client.shared.transport_to(&endpoint).clone();

@@ -5,12 +5,17 @@ use std::time::Duration;
 use bytes::Bytes;
 use quorate_proto::v1 as wire;
 
-use super::{Table, expiry::ttl_ms};
+use super::{
+    Table,
+    commit::{Part, Step},
+    expiry::ttl_ms,
+};
 use crate::{
-    append::{AppendOptions, AppendPart, Appended},
+    append::{AppendOptions, AppendPart, Appended, Receipt},
     batch::{Batch, BatchBuilder, Record, RecordDetails},
     errors::{Error, Result},
-    session::Session,
+    position::ProducerId,
+    topic::KeyLogs,
 };
 
 /// What the row of a key must be for a write to take effect.
@@ -58,6 +63,21 @@ pub struct Write {
     ttl_ms: Option<u64>,
     /// No put has used `ttl_ms` yet.
     awaits_put: bool,
+    idempotency_key: Option<ProducerId>,
+}
+
+/// The result of [`Write::commit_reported`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Committed {
+    /// Where the records are in the last of the `logs`.
+    pub appended: Appended,
+    /// The logs that were written, in order. There are several if several partitions of a topic had the key.
+    pub logs: Vec<String>,
+    /// The partitions that could not be searched. They may keep older rows of the key.
+    pub unanswered: Vec<u32>,
+    /// Only from [`Write::commit_with_receipt`].
+    pub receipt: Option<Receipt>,
 }
 
 #[derive(Debug)]
@@ -123,15 +143,15 @@ impl Table {
 
 impl Write {
     fn to(target: Target) -> Self {
-        let (records, options) = (Ok(BatchBuilder::new()), AppendOptions::default());
         Self {
             target,
-            records,
+            records: Ok(BatchBuilder::new()),
             batch: None,
             keys: Vec::new(),
-            options,
+            options: AppendOptions::default(),
             ttl_ms: None,
             awaits_put: false,
+            idempotency_key: None,
         }
     }
 
@@ -226,6 +246,13 @@ impl Write {
         self
     }
 
+    /// Makes the write safe to repeat, also from another program: it is the first batch of the producer `id`. Unlike a
+    /// producer in [`Self::options`], which takes precedence, it works for a whole topic.
+    pub fn idempotency_key(mut self, id: ProducerId) -> Self {
+        self.idempotency_key = Some(id);
+        self
+    }
+
     /// Makes the changes exactly once. If an answer is lost, the client asks again and gets the
     /// original result. The records get consecutive offsets, in the order in which they were added.
     ///
@@ -236,20 +263,56 @@ impl Write {
     /// - [`TableFull`](crate::ErrorKind::TableFull)
     /// - [`Invalid`](crate::ErrorKind::Invalid) if the log is not a table, if there is no record, if a
     ///   record has no key, or if a limit is exceeded
+    /// - in a topic, [`Invalid`](crate::ErrorKind::Invalid) with the reason
+    ///   [`Partitioned`](crate::ErrorReason::Partitioned) if the keys are in several partitions, if a key with a
+    ///   condition is, or if the [options](Self::options) depend on one log
     /// - the errors of [`Client::append_with`](crate::Client::append_with)
     pub async fn commit(self) -> Result<Appended> {
-        let Target::Table(table) = &self.target else {
-            return Err(Error::invalid(
-                "this write has no client: pass it to Client::write_tables",
-            ));
-        };
-        let client = table.client.clone();
+        let client = self.table()?.client.clone();
         Ok(client.write_tables(vec![self]).await?.remove(0))
     }
 
-    /// The part, and the session that has to see its result.
-    pub(super) fn into_part(self) -> Result<(Option<Session>, wire::AppendPart)> {
-        let Self { target, records, batch, keys, options, awaits_put, .. } = self;
+    /// Like [`Self::commit`], and also reports which partitions of a topic were written.
+    ///
+    /// # Errors
+    /// The same as [`Self::commit`].
+    pub async fn commit_reported(self) -> Result<Committed> {
+        self.commit_in(Step::ExactlyOnce).await
+    }
+
+    /// Like [`Self::commit_reported`], and also reports which voters have the records on disk. After a lost answer, it
+    /// is retried only if it has a producer or an [idempotency key](Self::idempotency_key).
+    ///
+    /// # Errors
+    /// The same as [`Self::commit`].
+    pub async fn commit_with_receipt(self) -> Result<Committed> {
+        self.commit_in(Step::With { acknowledgements: &[], receipt: true }).await
+    }
+
+    async fn commit_in(self, step: Step<'_>) -> Result<Committed> {
+        let table = self.table()?.clone();
+        let mut written = table.client.commit_writes(vec![self], step).await?;
+        let route = written.route.unwrap_or_else(|| KeyLogs::only(table.name().to_owned()));
+        Ok(Committed {
+            appended: written.appended.remove(0),
+            logs: route.logs,
+            unanswered: route.unanswered,
+            receipt: matches!(step, Step::With { receipt: true, .. }).then_some(written.receipt),
+        })
+    }
+
+    fn table(&self) -> Result<&Table> {
+        match &self.target {
+            Target::Table(table) => Ok(table),
+            Target::Log(_) => {
+                Err(Error::invalid("this write has no client: pass it to Client::write_tables"))
+            }
+        }
+    }
+
+    pub(super) fn into_part(self) -> Result<Part> {
+        let Self { target, records, batch, keys, mut options, awaits_put, idempotency_key, .. } =
+            self;
         if awaits_put {
             return Err(Error::invalid(
                 "no put follows the time to live; set it before the puts that it is for",
@@ -263,14 +326,28 @@ impl Write {
             (records, Some(batch)) if records.is_empty() => batch,
             _ => return Err(Error::invalid("a write with a batch can't have other records")),
         };
+        let needs_one_log = options.expected_offset.is_some()
+            || options.writer_epoch.is_some()
+            || options.producer.is_some();
+        options.producer = options.producer.or(idempotency_key.map(|id| (id, 0)));
         let mut conditions = wire::AppendConditions { keys, ..options.to_wire() };
         Ok(match target {
-            Target::Log(log) => (None, batch.into_part(&log, conditions)),
+            Target::Log(log) => Part {
+                wire: batch.into_part(&log, conditions),
+                session: None,
+                looks_up_partitions: false,
+                needs_one_log,
+            },
             Target::Table(table) => {
                 conditions.table = true;
+                conditions.sole_partition = !table.client.names_single_logs();
                 conditions.incarnation = conditions.incarnation.or(table.incarnation);
-                let session = table.session.filter(|_| batch.record_count() > 0);
-                (session, batch.into_part(&table.name, conditions))
+                Part {
+                    session: table.session.filter(|_| batch.record_count() > 0),
+                    looks_up_partitions: table.looks_up_partitions,
+                    needs_one_log,
+                    wire: batch.into_part(&table.name, conditions),
+                }
             }
         })
     }

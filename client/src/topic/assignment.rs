@@ -95,7 +95,8 @@ impl Client {
         cursor: &str,
         start: CursorPlace,
     ) -> Result<CursorInfo> {
-        match self.cursor(log, cursor).await {
+        let client = self.single_logs();
+        match client.cursor(log, cursor).await {
             Ok(found) if CursorMode::of(&found) == CursorMode::Shared => {
                 return Err(Error::invalid(format!(
                     "the cursor {cursor:?} of {log:?} is shared, and keeps no order; choose another name"
@@ -106,7 +107,7 @@ impl Client {
         }
         let create = Some((CursorMode::Ordered, start));
         let options = ClaimOptions { create, lease: CREATION_LEASE, ..ClaimOptions::default() };
-        let claimed = self.claim(log, cursor, &options).await?;
+        let (claimed, _) = client.claim_compacted(log, cursor, &options).await?;
         if let Some(claim) = claimed.claim {
             let release = Acknowledgement {
                 log: log.to_owned(),
@@ -121,7 +122,7 @@ impl Client {
                 _ => {}
             }
         }
-        self.cursor(log, cursor).await
+        client.cursor(log, cursor).await
     }
 }
 
@@ -161,7 +162,7 @@ impl Topics {
     /// No replica of partition 0 answers.
     pub fn has_cursor<'a>(&'a self, topic: &'a Topic, cursor: &'a str) -> Pending<'a, bool> {
         Box::pin(async move {
-            let found = match self.client.cursor(topic.name(), cursor).await {
+            let found = match self.client.single_logs().cursor(topic.name(), cursor).await {
                 // Without a majority, it is enough that a remaining replica has the cursor.
                 Err(error) if error.is_retryable() => {
                     let any = Consistency::eventual();

@@ -2,6 +2,7 @@
 //!
 //! Kafka's clients use different partitioners, and growth moves keys. So a key can be in any
 //! partition, or in several, and only the answers of all partitions prove that it has no row.
+//! [`Table`] follows these rules.
 
 use std::cmp::Reverse;
 
@@ -10,8 +11,8 @@ use futures::future::{BoxFuture, Either, select};
 
 use super::{Pending, Topic, TopicError, Topics, Unanswered, logs};
 use crate::{
-    Consistency, Effect, Error, ErrorKind, Level, ReadHeader,
-    table::{Expect, FoundMany, Row},
+    Consistency, Effect, Error, ErrorKind, Level, ReadHeader, Session,
+    table::{Expect, FoundMany, Row, Table},
 };
 
 /// One partition's answer in a [`Search`].
@@ -111,9 +112,14 @@ impl KeyChange {
     }
 
     /// Whether all rows of the key must be known. A plain put becomes the newest wherever it goes.
-    fn needs_proof(&self) -> bool {
+    pub(crate) fn needs_proof(&self) -> bool {
         self.deletes || self.is_conditional()
     }
+}
+
+/// Sorts the rows of one key so that the valid one comes first: the newest, and in a tie that of the lowest partition.
+pub(super) fn precedence(row: &Row, partition: u32) -> (Reverse<u64>, u32) {
+    (Reverse(row.timestamp_ms), partition)
 }
 
 impl Search {
@@ -124,8 +130,32 @@ impl Search {
             Some(Held { row: partition.rows.iter().find(|row| row.key == key)?, partition })
         });
         let mut held: Vec<_> = held.collect();
-        held.sort_by_key(|held| Reverse(held.row.timestamp_ms));
+        held.sort_by_key(|held| precedence(held.row, held.partition.index));
         held
+    }
+
+    /// The newest row of each key. The header is that of the first row's partition, with the greatest age among all.
+    pub(crate) fn found(&self, keys: &[Bytes]) -> Result<FoundMany, Error> {
+        let newest: Vec<Held<'_>> =
+            keys.iter().filter_map(|key| self.rows_of(key).first().copied()).collect();
+        if newest.len() < keys.len() {
+            self.check_complete()?;
+        }
+        let shown = newest.first().map_or(&self.answers[0], |held| held.partition);
+        let mut ages = self.answers.iter().map(|answer| answer.header.age_ms);
+        let greatest_age = ages.try_fold(0, |greatest: u64, age| Some(greatest.max(age?)));
+        let age_ms = greatest_age.filter(|_| self.unanswered.is_empty());
+        Ok(FoundMany {
+            rows: newest.iter().map(|held| held.row.clone()).collect(),
+            header: ReadHeader {
+                age_ms,
+                age_known: age_ms.is_some(),
+                partitions: 0,
+                ..shown.header.clone()
+            },
+            local: false,
+            unanswered: self.unanswered.iter().map(|left| left.index).collect(),
+        })
     }
 
     /// Checks that all partitions have answered, which is the proof that other rows don't exist.
@@ -160,6 +190,17 @@ impl Search {
 }
 
 impl Topics {
+    /// Makes searches and deletions part of a session.
+    pub(crate) fn within(self, session: Option<Session>) -> Self {
+        Self { session, ..self }
+    }
+
+    /// The table of one partition.
+    pub(super) fn partition_table(&self, log: &str) -> Table {
+        let table = self.client.single_logs().table(log);
+        self.session.iter().fold(table, Table::within)
+    }
+
     /// Returns the topic if `name` is a table with several partitions, and `None` for another log.
     ///
     /// # Errors
@@ -212,9 +253,12 @@ impl Topics {
                     Either::Left((topic, plain)) => (topic, plain.await),
                     Either::Right((found, topic)) => (topic.await, found),
                 };
-            // Unlike the description, the read has waited for its bookmark.
-            if topic.is_err() && found.is_ok() {
-                topic = self.described_table(name, consistency).await;
+            // The description may be from an earlier state than the read, which has also waited for its bookmark.
+            if let Ok(found) = &found
+                && (topic.is_err() || matches!(topic, Ok(None)) && found.header.partitions > 1)
+            {
+                let as_new = consistency.clone().at_least(found.position());
+                topic = self.described_table(name, &as_new).await;
             }
             match topic {
                 Ok(Some(topic)) => {
@@ -238,7 +282,8 @@ impl Topics {
         consistency: &'a Consistency,
     ) -> Pending<'a, Search> {
         Box::pin(async move {
-            let quick = &self.client.with_timeout(self.client.timeout() / 2).topics();
+            let client = self.client.with_timeout(self.client.timeout() / 2);
+            let quick = &client.topics().within(self.session.clone());
             let ask = |index| quick.search_partition(topic, index, keys, consistency);
             let answers = logs::read_each(topic.partitions, ask).await;
             let mut search = Search { answers: Vec::new(), unanswered: Vec::new() };
@@ -279,7 +324,7 @@ impl Topics {
             Some(bookmark) if bookmark.incarnation == incarnation => consistency,
             _ => &any_log,
         };
-        let table = self.client.table(&name).incarnation(incarnation);
+        let table = self.partition_table(&name).incarnation(incarnation);
         let found = table.get_many(keys.to_vec(), required).await?;
         Ok(Searched { index, rows: found.rows, header: found.header })
     }
@@ -293,8 +338,22 @@ impl Topics {
     /// [`TopicError::Blocked`] if the key is in several, because no write is atomic across them.
     pub fn logs_for<'a>(&'a self, name: &'a str, change: &'a KeyChange) -> Pending<'a, KeyLogs> {
         Box::pin(async move {
+            match self.topic_to_change(name, change.needs_proof()).await? {
+                Some(topic) => self.route(&topic, change).await,
+                None => Ok(KeyLogs::only(name.to_owned())),
+            }
+        })
+    }
+
+    /// The topic, if a write to `name` has to be routed. Unless it `needs_proof`, any replica may deny that.
+    pub(crate) fn topic_to_change<'a>(
+        &'a self,
+        name: &'a str,
+        needs_proof: bool,
+    ) -> Pending<'a, Option<Topic>> {
+        Box::pin(async move {
             let levels = [Consistency::eventual(), Consistency::linearizable()];
-            for level in &levels[usize::from(change.needs_proof())..] {
+            for level in &levels[usize::from(needs_proof)..] {
                 match self.partitioned_table(name, level).await {
                     Ok(None) => break,
                     // The write is refused too, and its error names the permission that it needs.
@@ -303,14 +362,18 @@ impl Topics {
                     // Only a plain table is taken from a replica that may lag.
                     _ if level.level() == Level::Eventual => {}
                     Err(error) => return Err(error),
-                    Ok(Some(topic)) => return self.route(&topic, change).await,
+                    Ok(Some(topic)) => return Ok(Some(topic)),
                 }
             }
-            Ok(KeyLogs::only(name.to_owned()))
+            Ok(None)
         })
     }
 
-    fn route<'a>(&'a self, topic: &'a Topic, change: &'a KeyChange) -> Pending<'a, KeyLogs> {
+    pub(crate) fn route<'a>(
+        &'a self,
+        topic: &'a Topic,
+        change: &'a KeyChange,
+    ) -> Pending<'a, KeyLogs> {
         Box::pin(async move {
             if change.needs_one_log {
                 return Err(TopicError::Blocked(format!(

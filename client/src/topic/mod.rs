@@ -24,12 +24,15 @@
 //! |---|---|
 //! | `definition`, `error` | what the attributes of a topic's logs mean; why a call fails |
 //! | [`settings`], `limits` | the settings; the retention that they give a log |
+//! | `defaults`, `differences`, `saved` | the cluster's defaults; partitions with another retention; copies of the settings |
 //! | `logs`, `permission` | the steps on single logs; asking what the caller may do |
 //! | `find`, `list`, `lag` | reading topics, their partitions and their consumer groups |
 //! | `create`, `configure`, `delete` | changing topics |
 //! | `missing` | whether a missing partition is lost, or has yet to be created |
 //! | `producer`, `append`, `assignment`, `available` | producing by key; the single calls of workers; their lookup |
 //! | `partitioner`, `keys` | where a key is sent; where its rows are |
+//! | `read`, `tail`, `scan`, `rewind`; `start` | calls on all partitions; where they begin in each |
+//! | `growth` | the earlier numbers of partitions, for appends that are repeated |
 
 mod append;
 mod assignment;
@@ -37,10 +40,13 @@ mod available;
 mod cleanup;
 mod configure;
 mod create;
+mod defaults;
 mod definition;
 mod delete;
+mod differences;
 mod error;
 mod find;
+mod growth;
 mod keys;
 mod lag;
 mod limits;
@@ -51,13 +57,22 @@ mod partitioner;
 mod permission;
 mod prefix;
 mod producer;
+mod read;
+mod rewind;
+mod saved;
+mod scan;
+mod scan_pages;
 pub mod settings;
+mod start;
+mod tail;
 
 pub use assignment::{Assignment, Candidate};
 pub(crate) use available::REFRESH_INTERVAL;
 pub use configure::{Change, Edit, Operation};
 pub use create::Grown;
+pub use defaults::{Defaults, DescribedDefault};
 pub use definition::{Topic, check_count, check_index, check_name};
+pub use differences::Difference;
 pub use error::{TopicError, Unanswered};
 pub use find::Partition;
 use futures::future::BoxFuture;
@@ -68,9 +83,13 @@ pub use partitioner::partition_for;
 pub use prefix::PrefixDeletion;
 pub use producer::{Sent, TopicProducer, split_by_key};
 pub use quorate_proto::topics::{MAX_PARTITIONS, log_name};
+pub use read::{PartitionBatch, TopicRead, TopicReader};
+pub use rewind::Rewind;
+pub use scan::{PartitionRow, TopicScan, TopicScanner};
 pub use settings::Settings;
+pub use tail::{PartitionEvent, TopicTail, TopicTailer};
 
-use crate::Client;
+use crate::{Client, Session};
 
 /// The future of a call. It is boxed, so that it is compiled once and not for each caller.
 type Pending<'a, T> = BoxFuture<'a, Result<T, TopicError>>;
@@ -81,13 +100,15 @@ pub struct Topics {
     client: Client,
     dry_run: bool,
     administrator: bool,
+    /// The session that searches and deletions of keys are part of.
+    session: Option<Session>,
 }
 
 impl Client {
     /// Returns a handle for the cluster's topics. It makes no call.
     #[must_use]
     pub fn topics(&self) -> Topics {
-        Topics { client: self.clone(), dry_run: false, administrator: false }
+        Topics { client: self.clone(), dry_run: false, administrator: false, session: None }
     }
 }
 

@@ -68,8 +68,10 @@ impl Topics {
         let mut total: Option<DeletedRows> = None;
         for log in &logs {
             let earlier = total.as_ref().map_or(0, |total| total.rows);
-            let table =
-                deletion.incarnation.into_iter().fold(self.client.table(log), Table::incarnation);
+            let table = deletion
+                .incarnation
+                .into_iter()
+                .fold(self.partition_table(log), Table::incarnation);
             match table.delete_rows(deletion.prefix.clone(), deletion.writer_epoch).await {
                 Ok(deleted) => {
                     total = Some(DeletedRows { rows: earlier + deleted.rows, ..deleted })

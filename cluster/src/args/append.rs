@@ -1,10 +1,13 @@
 //! `quorate append`.
 
-use std::path::PathBuf;
+use std::{
+    path::PathBuf,
+    time::{Duration, SystemTime},
+};
 
 use bytes::Bytes;
 use clap::{Args, ValueEnum, value_parser};
-use quorate_client::AckLevel;
+use quorate_client::{AckLevel, schedule::When};
 use quorate_kit::{
     input::{
         csv::CsvArgs,
@@ -13,7 +16,7 @@ use quorate_kit::{
         record::{Separator, parse_separator},
         split::Framing,
     },
-    output::units,
+    output::{moment, units},
 };
 
 /// When a record counts as appended.
@@ -49,6 +52,7 @@ Examples:
   quorate append copy orders.jsonl --format json   # from quorate read orders --format json
   quorate append orders orders.txt --producer-id 3f0c9a52d1b84e6fa9c07b1d25e86f43
   quorate append users lost.jsonl --format json --unchanged-since 120
+  echo remind | quorate append jobs --after 3d --id order-7
   echo 'sale 17' | quorate append sales --outbox till   # also without a cluster
   quorate append sales --outbox till < /dev/null        # only deliver
 
@@ -81,6 +85,10 @@ was set or deleted at that offset or later. Skipped keys are listed. If records 
 were trimmed, keys without a row are skipped too. It needs permission to read, and can be repeated. \
 In a topic, a different change of the key in another partition counts too, from that partition's \
 offset in --topic-offsets on, or else from 0.
+
+Later. With --after or --at, the cluster appends each record when it is due, exactly once, and the \
+command prints its id. In a topic, the record's key chooses the partition. List the waiting records \
+with quorate scan LOG --scheduled, and cancel one with quorate delete-key LOG ID --scheduled.
 
 Offline. With --outbox, the input is first synced to a local folder, and then delivered exactly \
 once and in order, after whatever earlier runs have left there. If nothing is delivered for \
@@ -156,6 +164,46 @@ pub struct AppendArgs {
     /// table refuses
     #[arg(long, requires = "outbox")]
     pub outbox_skip: bool,
+    /// Schedule the records, so that they are appended after this delay (see below)
+    #[arg(long, value_name = "TIME", value_parser = units::parse_duration_or_zero)]
+    #[arg(group = "later", conflicts_with_all = ONLY_AT_ONCE)]
+    pub after: Option<Duration>,
+    /// Schedule the records for this time, such as '2027-11-21 08:30' or 2027-11-21T08:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_due_time)]
+    #[arg(group = "later", conflicts_with_all = ONLY_AT_ONCE)]
+    pub at: Option<SystemTime>,
+    /// The id of the one scheduled record. It replaces a record that waits under this id [default: random]
+    #[arg(long, requires = "later", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub id: Option<String>,
+}
+
+/// The options that don't apply to scheduled records.
+const ONLY_AT_ONCE: [&str; 6] =
+    ["producer_id", "expected_offset", "unchanged_since", "writer_epoch", "rate", "outbox"];
+
+impl AppendArgs {
+    /// `None` unless the records are to be scheduled.
+    #[must_use]
+    pub fn when(&self) -> Option<When> {
+        self.after.map(When::After).or(self.at.map(When::At))
+    }
+}
+
+/// Elsewhere, 3d and 08:30 are in the past, where they would deliver the records at once.
+fn parse_due_time(text: &str) -> Result<SystemTime, String> {
+    let text = text.trim();
+    let has_date = text.get(4..5) == Some("-");
+    let is_number = text.trim_start_matches('@').bytes().all(|byte| byte.is_ascii_digit());
+    let expected = || {
+        "write a date, such as '2027-11-21 08:30', or a Unix time; for a delay, use --after"
+            .to_owned()
+    };
+    if !has_date && !is_number {
+        return Err(expected());
+    }
+    let ms = moment::parse(text)?.ms;
+    let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms));
+    time.filter(|_| has_date || ms >= quorate_units::moment::PLAUSIBLE_FROM_MS).ok_or_else(expected)
 }
 
 /// How a file becomes records.
@@ -193,7 +241,7 @@ Keys map to partitions as in Kafka's Java client, and each key's records stay in
 without a key go to each partition in turn. The input is read as by quorate append.
 
 A run that fails or is interrupted prints a value for --resume-from. With that and the same input, \
-the next run sends only what was not acknowledged.";
+the next run sends what is missing. Within a day, no record is lost or repeated.";
 
 /// Append each record of a file or of stdin to its key's partition.
 #[derive(Debug, Args)]

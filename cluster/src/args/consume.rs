@@ -50,7 +50,8 @@ Commands run as with quorate consume, and also get QUORATE_RECORD_PARTITION.";
 /// One time, or the first and the longest.
 fn retry_delay(text: &str) -> Result<RetryDelay, String> {
     let (first, longest) = text.split_once("..").unwrap_or((text, text));
-    let (first, longest) = (units::parse_duration(first)?, units::parse_duration(longest)?);
+    let first = units::parse_duration(first)?;
+    let longest = units::parse_duration(longest)?;
     RetryDelay::new(first, longest).map_err(|error| error.message().to_owned())
 }
 

@@ -25,6 +25,7 @@ mod placement;
 mod read;
 mod table;
 mod topic;
+mod topic_records;
 mod upgrade;
 
 use clap::{Parser, Subcommand};
@@ -67,6 +68,7 @@ pub use self::{
     read::{ReadArgs, Start, TailArgs},
     table::{ChangeArgs, DeleteKeyArgs, GetArgs, KeyForm, PutArgs, RowSource, ScanArgs},
     topic::{TopicArgs, TopicCommand, TopicSettingsArgs},
+    topic_records::{TopicReadArgs, TopicRecords, TopicRewindArgs, TopicScanArgs, TopicTailArgs},
     upgrade::{UpgradeArgs, UpgradeCheckArgs, UpgradeCommand},
 };
 

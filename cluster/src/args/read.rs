@@ -24,7 +24,8 @@ Examples:
   quorate read orders --node 127.0.0.1:7102 --consistency eventual | sha256sum
   quorate read orders --consistency eventual --bookmark 65536:120
 
-Reads from the oldest record to the end of the log. To wait for new records, add --follow.";
+Reads from the oldest record to the end of the log. To wait for new records, add --follow. For all \
+partitions of a topic, use quorate topic read.";
 
 const TAIL_HELP: &str = "\
 Examples:
@@ -78,6 +79,10 @@ pub struct ReadArgs {
     /// Stop after this many records
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
+    /// In a table, also print the records that compaction has kept below the log's start; their offsets
+    /// have gaps
+    #[arg(long)]
+    pub compacted: bool,
     /// How fresh the answer must be: linearizable (everything acknowledged before), bounded:TIME (at
     /// most that old: bounded:500ms), eventual (whatever the node has), or log (the log's own level)
     #[arg(long, value_name = "LEVEL", default_value = "log", value_parser = parse_consistency)]
@@ -115,6 +120,10 @@ pub struct TailArgs {
     /// Stop after this many records
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
+    /// In a table, also print the records that compaction has kept below the log's start; their offsets
+    /// have gaps
+    #[arg(long)]
+    pub compacted: bool,
     /// How fresh the node must prove its data to be, once a second: linearizable, bounded:TIME (at
     /// most that old: bounded:500ms), eventual (no proof), or log (the log's own level)
     #[arg(long, value_name = "LEVEL", default_value = "eventual", value_parser = parse_consistency)]

@@ -36,15 +36,19 @@ pub enum TopicCommand {
     /// Create a topic
     #[command(after_help = "Examples:\n  \
         quorate topic create orders --partitions 12 --max-age 7d\n  \
-        quorate topic create users --partitions 4 --table --if-absent\n\n\
+        quorate topic create users --partitions 4 --table --if-absent\n  \
+        quorate topic create clicks --with-defaults\n\n\
         If it is interrupted, repeat it with --if-absent.")]
     Create {
         /// Its name: 1 to 249 of the characters A-Z a-z 0-9 . _ -
         name: String,
-        /// The number of partitions. It can grow, but not shrink
-        #[arg(long, value_name = "N", default_value_t = 1)]
+        /// The number of partitions. It can grow, but not shrink [default: 1]
+        #[arg(long, value_name = "N")]
         #[arg(value_parser = value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
-        partitions: u32,
+        partitions: Option<u32>,
+        /// Take the partitions and settings that you don't give from the cluster's defaults, as Kafka's clients do
+        #[arg(long)]
+        with_defaults: bool,
         /// Succeed even if the topic exists
         #[arg(long)]
         if_absent: bool,
@@ -56,6 +60,14 @@ pub enum TopicCommand {
     /// Process records in order by key, and share the partitions with other workers
     #[command(after_help = super::consume::TOPIC_HELP, mut_args = super::consume::for_topic)]
     Consume(Box<super::ConsumeArgs>),
+    /// Print the records of all partitions
+    Read(Box<super::TopicReadArgs>),
+    /// Print new records of all partitions as they arrive
+    Tail(Box<super::TopicTailArgs>),
+    /// Print the rows of all partitions of a compacted topic
+    Scan(Box<super::TopicScanArgs>),
+    /// Move a cursor in all partitions
+    Rewind(super::TopicRewindArgs),
     /// List topics
     #[command(
         after_help = "Examples:\n  quorate topic list\n  quorate topic list shop. --output json\n\n\

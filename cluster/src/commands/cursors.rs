@@ -8,6 +8,7 @@ use quorate_kit::{
     sdk,
     views::cursor::{document, find, mode, removed_limits},
 };
+use quorate_proto::reserved::PROGRESS_CURSOR_PREFIX;
 use serde_json::json;
 
 use super::place;
@@ -37,7 +38,7 @@ fn table(cursors: &[CursorInfo], now_ms: u64, color: bool) -> String {
     ]);
     for cursor in cursors {
         // It belongs to a writer, and consumes nothing.
-        if cursor.name.starts_with("_progress.") {
+        if cursor.name.starts_with(PROGRESS_CURSOR_PREFIX) {
             let rest = std::iter::repeat_n("-", 7).map(Into::into);
             table.row([(&cursor.name).into(), "writer".into()].into_iter().chain(rest).collect());
             continue;
@@ -152,7 +153,12 @@ async fn set(
 /// # Errors
 /// The cluster refuses it.
 pub async fn run(command: &CursorCommand, global: &Global, output: Output) -> Result<(), Failure> {
-    let client: Client = sdk::client(global)?;
+    let client = match command {
+        CursorCommand::List { .. } | CursorCommand::Show { .. } => {
+            sdk::noticing_client(global, super::topic::notice::listener("lag", output))?
+        }
+        _ => sdk::client(global)?,
+    };
     let now = units::now_ms();
     match command {
         CursorCommand::List { log } => {

@@ -21,6 +21,7 @@ mod place;
 pub mod placement;
 pub mod read;
 pub mod redrive;
+mod scheduled;
 pub mod status;
 pub mod table;
 pub mod topic;
@@ -107,9 +108,13 @@ fn check_tls_key(cli: &Cli) -> Result<(), Failure> {
              --key-separator = for lines such as key=value, or --format json for \
              {\"key\": ..., \"value\": ...}"
         }
-        Command::Read(_) | Command::Tail(_) | Command::Scan(_) | Command::Consume(_) => {
-            "to read a key of a table, use quorate get TABLE KEY, or scan with --prefix"
-        }
+        Command::Read(_)
+        | Command::Tail(_)
+        | Command::Scan(_)
+        | Command::Consume(_)
+        | Command::Topic(TopicArgs {
+            command: TopicCommand::Read(_) | TopicCommand::Tail(_) | TopicCommand::Scan(_),
+        }) => "to read a key of a table, use quorate get TABLE KEY, or scan with --prefix",
         Command::Put(_) | Command::Get(_) | Command::DeleteKey(_) => {
             "write the row's key after the table's name, without an option"
         }
@@ -229,7 +234,11 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Tail(args) => read::tail(&args, global, output).await?,
         Command::Put(args) => table::change::put(&args, global, output).await?,
         Command::Get(args) => table::read::get(&args, global, output).await?,
+        Command::DeleteKey(args) if args.scheduled => {
+            scheduled::cancel(&args.change, global, output).await?;
+        }
         Command::DeleteKey(args) => table::change::delete(&args, global, output).await?,
+        Command::Scan(args) if args.scheduled => scheduled::list(&args, global, output).await?,
         Command::Scan(args) => table::read::scan(&args, global, output).await?,
         Command::Consume(args) => consume::run(&args, consume::Scope::Log, global, output).await?,
         Command::Redrive(args) => redrive::run(&args, global, output).await?,

@@ -14,7 +14,7 @@ use quorate_kit::{
 };
 use quorate_proto::v1::{ReadMethod, Role};
 
-use super::place;
+use super::{place, topic::notice};
 use crate::args::{Place, ReadArgs, TailArgs};
 
 /// Runs `quorate read`.
@@ -25,7 +25,7 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     if args.follow {
         return tail(&following(args), global, output).await;
     }
-    let client = sdk::client(global)?;
+    let client = sdk::noticing_client(global, notice::listener("read", output))?;
     let consistency = match args.unconfirmed {
         true => Consistency::eventual().on_unmet(OnUnmet::ServeAndMark),
         false if args.no_wait => required(args.consistency, args.bookmark).on_unmet(OnUnmet::Fail),
@@ -34,6 +34,9 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     let mut read = client.read(&args.log).consistency(consistency);
     if let Some(node) = &args.node {
         read = read.at(&sdk::endpoint(&client, node).await?);
+    }
+    if args.compacted {
+        read = read.compacted();
     }
     let whole_log = read.clone();
     if let Some(start) = args.start.place() {
@@ -83,6 +86,7 @@ fn following(args: &ReadArgs) -> TailArgs {
         consistency: args.consistency,
         bookmark: args.bookmark,
         skip_trimmed: false,
+        compacted: args.compacted,
         node: args.node.clone(),
         format: args.format,
         freshness: args.header,
@@ -94,7 +98,7 @@ fn following(args: &ReadArgs) -> TailArgs {
 /// # Errors
 /// The cluster refuses it, or stdout can't be written to.
 pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let client = sdk::client(global)?;
+    let client = sdk::noticing_client(global, notice::listener("tail", output))?;
     let mut tail = client.tail(&args.log).consistency(required(args.consistency, args.bookmark));
     if let Some(start) = args.start.place() {
         place::explain("starting at", &start, output);
@@ -110,6 +114,9 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
     }
     if let Some(node) = &args.node {
         tail = tail.at(&sdk::endpoint(&client, node).await?);
+    }
+    if args.compacted {
+        tail = tail.compacted();
     }
     if args.skip_trimmed {
         tail = tail.on_trimmed(quorate_client::OnTrimmed::Skip);

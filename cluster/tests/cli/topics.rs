@@ -2,6 +2,10 @@
 
 mod advice;
 mod keys;
+mod repeating;
+mod settings;
+mod tables;
+mod whole;
 
 use serde_json::{Value, json};
 
@@ -94,7 +98,12 @@ fn a_lost_partition_is_named_and_recreated_only_on_request() {
 #[test]
 fn commands_on_one_log_say_that_it_is_a_partition() {
     let cluster = with_topic();
-    for command in ["read", "scan", "fence", "cursor list", "log describe", "log trim --before 0"] {
+    for command in ["read", "scan", "cursor list"] {
+        let said = |log: &str| text(&cluster.quorate(&words(&format!("{command} {log}"))).stderr);
+        assert_eq!(said("t").matches("partition 0 of the 4").count(), 1, "{command}");
+        assert_eq!(said("t/3"), "", "{command} names this partition on purpose");
+    }
+    for command in ["fence", "log describe", "log trim --before 0"] {
         for (log, notice) in [("t", "partition 0 of the 4"), ("t/3", "partition 3 of the topic t")]
         {
             // A command does not wait long for its notice.

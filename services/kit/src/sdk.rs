@@ -10,7 +10,7 @@ pub use errors::advice_to_allow;
 pub use node::endpoint;
 pub use waiting::Explainer;
 
-use quorate_client::{AccessToken, Client, ClientBuilder, Error, Route, Waiting};
+use quorate_client::{AccessToken, Client, ClientBuilder, Error, Notice, Route, Waiting};
 
 use crate::{
     exit::Failure,
@@ -24,16 +24,28 @@ use crate::{
 /// # Errors
 /// An address is invalid.
 pub fn client(global: &Global) -> Result<Client, Failure> {
+    noticing_client(global, |_| {})
+}
+
+/// The same, with a `listener` for what the answers leave out.
+///
+/// # Errors
+/// An address is invalid.
+pub fn noticing_client(
+    global: &Global,
+    listener: impl Fn(&Notice) + Send + Sync + 'static,
+) -> Result<Client, Failure> {
     let output = Output::new(global.output, global.color);
     let explainer = Explainer::new(global);
-    listening_client(global, move |waiting| {
+    let builder = builder(global).on_notice(listener).on_waiting(move |waiting| {
         if let Some(line) = explainer.explain(waiting) {
             output.note(&line);
         }
-    })
+    });
+    build(builder, global)
 }
 
-/// The same, with a `listener` that is called while a request waits.
+/// Like [`client`], with a `listener` that is called while a request waits.
 ///
 /// # Errors
 /// An address is invalid.
@@ -41,8 +53,15 @@ pub fn listening_client(
     global: &Global,
     listener: impl Fn(&Waiting<'_>) + Send + Sync + 'static,
 ) -> Result<Client, Failure> {
-    let builder = builder(global).connect_timeout(global.timeout().min(Duration::from_secs(2)));
-    builder.on_waiting(listener).build().map_err(|error| {
+    build(builder(global).on_waiting(listener), global)
+}
+
+/// Finishes a [`builder`].
+///
+/// # Errors
+/// An address is invalid.
+pub fn build(builder: ClientBuilder, global: &Global) -> Result<Client, Failure> {
+    builder.connect_timeout(global.timeout().min(Duration::from_secs(2))).build().map_err(|error| {
         let failure = Failure::from(error);
         let needs_ca =
             global.ca.is_none() && global.endpoints().iter().any(|e| e.starts_with("https"));
@@ -50,7 +69,8 @@ pub fn listening_client(
     })
 }
 
-/// The settings of a client for the cluster in the global options.
+/// The settings of a client for the cluster in the global options. It gives no notices, because our services name
+/// each partition on purpose.
 #[must_use]
 pub fn builder(global: &Global) -> ClientBuilder {
     let given = global.given_endpoints.as_ref();
@@ -76,6 +96,7 @@ pub fn builder(global: &Global) -> ClientBuilder {
         builder = builder.other_site(self::builder(&site));
     }
     builder
+        .on_notice(|_| {})
         .request_timeout(global.timeout())
         .wait_for_switch(global.other_sites.wait_for_switch)
         .follow_promotions(global.other_sites.follow_promotions)

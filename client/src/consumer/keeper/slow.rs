@@ -32,7 +32,8 @@ impl Keeper {
                 if let Some(limit) = self.time_limit
                     && let Some(offset) = open.fail_overdue(limit)
                 {
-                    let (log, cursor) = (&self.log, &self.cursor);
+                    let log = &self.log;
+                    let cursor = &self.cursor;
                     tracing::warn!(log, cursor, offset, "a job has exceeded its time limit");
                 }
             }

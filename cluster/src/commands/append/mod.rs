@@ -5,7 +5,7 @@
 //! asks the log which batches it has, and [`compare`] finds out by reading them if the input has
 //! changed, or if the producer has expired and only its [`checkpoint`] is left. [`work`] runs these steps.
 //! With [`outbox`], the batches go to a local folder instead. [`unchanged`] merges them into a table.
-//! [`topic`] divides them among partitions.
+//! [`topic`] divides them among partitions, and [`schedule`] has them appended later.
 
 mod checkpoint;
 mod compare;
@@ -14,6 +14,8 @@ mod outbox;
 mod pump;
 mod rest;
 mod resume;
+mod schedule;
+mod sequences;
 mod shared_outbox;
 mod tally;
 pub mod topic;
@@ -90,6 +92,9 @@ pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(
         waits,
         notices: RefCell::default(),
     };
+    if let Some(when) = args.when() {
+        return run.schedule(when, source).await;
+    }
     if let Some(offset) = args.unchanged_since {
         return run.unchanged_since(offset, source).await;
     }

@@ -1,7 +1,8 @@
 //! Where a run of `quorate topic produce` has stopped, so that another can send only the rest.
 
-use std::{collections::BTreeSet, fmt};
+use std::{collections::BTreeMap, fmt};
 
+use quorate_client::ProducerId;
 use quorate_kit::{
     exit::Failure,
     input::batches::{Batches, InputBatch},
@@ -10,7 +11,7 @@ use quorate_kit::{
 use super::pump::Stop;
 
 /// The last batch that a run began to send. All earlier records are in the topic.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rest {
     pub first_record: u64,
     pub records: u32,
@@ -18,22 +19,33 @@ pub(super) struct Rest {
     pub crc32c: u32,
     /// Among how many partitions the batch was divided.
     pub partitions: u32,
-    /// Those that have not acknowledged their part.
-    pub missing: BTreeSet<u32>,
+    /// Those that have not acknowledged their part, and the part's sequence in each.
+    pub missing: BTreeMap<u32, u64>,
+    /// By which they recognise their part. Release 0.9.0 printed neither this nor the sequences.
+    pub producer: Option<ProducerId>,
 }
 
 impl Rest {
     /// Reads the value of `--resume-from`.
     pub fn parse(text: &str) -> Option<Self> {
+        let (text, producer) = match text.split_once('+') {
+            Some((text, id)) => (text, Some(id.parse().ok()?)),
+            None => (text, None),
+        };
+        let part = |field: &str| {
+            let (index, sequence) = field.split_once('.').unwrap_or((field, "0"));
+            Some((index.parse().ok()?, sequence.parse().ok()?))
+        };
         let mut fields = text.split('-');
         let rest = Self {
             first_record: fields.next()?.parse().ok()?,
             records: fields.next()?.parse().ok()?,
             crc32c: u32::from_str_radix(fields.next()?, 16).ok()?,
             partitions: fields.next()?.parse().ok()?,
-            missing: fields.map(|index| index.parse().ok()).collect::<Option<_>>()?,
+            missing: fields.map(part).collect::<Option<_>>()?,
+            producer,
         };
-        let highest = rest.missing.last().copied().unwrap_or(0);
+        let highest = rest.missing.keys().last().copied().unwrap_or(0);
         (rest.records > 0 && highest < rest.partitions).then_some(rest)
     }
 
@@ -57,8 +69,38 @@ impl Rest {
 
 impl fmt::Display for Rest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { first_record, records, crc32c, partitions, missing } = self;
+        let Self { first_record, records, crc32c, partitions, missing, producer } = self;
         write!(f, "{first_record}-{records}-{crc32c:08x}-{partitions}")?;
-        missing.iter().try_for_each(|index| write!(f, "-{index}"))
+        missing.iter().try_for_each(|(index, sequence)| write!(f, "-{index}.{sequence}"))?;
+        producer.iter().try_for_each(|id| write!(f, "+{id}"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_value_of_release_0_9_0_has_no_producer() {
+        let rest = Rest::parse("17-3-0000beef-4-1-2").unwrap();
+        assert_eq!(rest.missing, BTreeMap::from([(1, 0), (2, 0)]));
+        assert_eq!(rest.producer, None);
+    }
+
+    proptest! {
+        #[test]
+        fn what_is_printed_is_read_again(
+            first_record: u64,
+            records in 1..u32::MAX,
+            crc32c: u32,
+            missing in proptest::collection::btree_map(0..9u32, any::<u64>(), 0..4),
+            id: Option<[u8; 16]>,
+        ) {
+            let producer = id.map(ProducerId);
+            let rest = Rest { first_record, records, crc32c, partitions: 9, missing, producer };
+            prop_assert_eq!(Rest::parse(&rest.to_string()), Some(rest));
+        }
     }
 }

@@ -24,6 +24,7 @@ use super::{
     ONE_BATCH_BYTES, SETTLE, options,
     pump::{self, Stop},
     rest::Rest,
+    sequences::{self, Sequences},
 };
 use crate::{args::ProduceArgs, commands::topic::render::numbered};
 
@@ -42,6 +43,7 @@ struct Produced {
     rest: Option<Rest>,
     /// The partitions that may have their part of the last batch, without having acknowledged it.
     uncertain: BTreeSet<u32>,
+    sequences: Sequences,
 }
 
 /// Appends each record of the input to its key's partition.
@@ -128,6 +130,7 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
     };
     progress.done();
     ended.map_err(|failure| produced.explain(failure, args.resume_from.is_some()))?;
+    produced.sequences.end(&client).await;
     client.close().await;
     options::explain_no_rows(&args.input, produced.records, output);
     produced.report(&topic, output)
@@ -150,11 +153,18 @@ impl Produced {
             *topic = current;
         }
         let topic = &*topic;
+        self.sequences.renew(client).await;
         let resumed = self.rest.as_ref().filter(|rest| rest.first_record == batch.first_record);
         let partitions = resumed.map_or(topic.partitions, |rest| rest.partitions);
         // The turn depends only on the input, so that a resumed run divides the batch the same way.
         let mut parts = split_by_key(&batch.batch, partitions, batch.crc32c)?;
-        parts.retain(|index, _| resumed.is_none_or(|rest| rest.missing.contains(index)));
+        parts.retain(|index, _| resumed.is_none_or(|rest| rest.missing.contains_key(index)));
+        let earlier_run = resumed.and_then(|rest| Some((rest.producer?, rest.missing.clone())));
+        let is_own = earlier_run.is_none();
+        let (id, missing) = earlier_run.unwrap_or_else(|| {
+            let next = parts.keys().map(|index| (*index, self.sequences.next_in(*index)));
+            (self.sequences.id, next.collect())
+        });
         self.uncertain = parts.keys().copied().collect();
         self.without_key = batch.first_record + u64::from(batch.records) - batch.keyed;
         let rest = self.rest.insert(Rest {
@@ -162,11 +172,14 @@ impl Produced {
             records: batch.records,
             crc32c: batch.crc32c,
             partitions,
-            missing: self.uncertain.clone(),
+            missing: missing.clone(),
+            producer: Some(id),
         });
+        let missing = &missing;
         let appends = parts.into_iter().map(|(index, part)| async move {
+            let producer = (id, missing[&index]);
             match topics.partition(topic, index).await {
-                Ok(log) => (index, client.append(&log.name, part).await),
+                Ok(log) => (index, sequences::append(client, &log.name, part, producer).await),
                 Err(error) => (index, Err(error.into_error())),
             }
         });
@@ -177,7 +190,18 @@ impl Produced {
                 self.uncertain.remove(&index);
             }
             match result {
-                Ok(appended) => {
+                Ok((appended, was_known)) => {
+                    if is_own {
+                        self.sequences.acknowledged(index, topic.log_name(index));
+                    }
+                    if !was_known {
+                        self.sequences.is_forgotten = true;
+                        output.remark(&format!(
+                            "warning: partition {index} does not know this input's producer, so \
+                             it may have the records from {} on twice if an answer was lost",
+                            units::grouped(batch.first_record + 1)
+                        ));
+                    }
                     let records = appended.next_offset - appended.first_offset;
                     *self.by_partition.entry(index).or_default() += records;
                     self.records += records;
@@ -197,21 +221,16 @@ impl Produced {
             let what = format!("{why}; nothing was appended");
             return Failure { what, ..failure };
         };
-        let named =
-            |indexes: &BTreeSet<u32>| numbered(&indexes.iter().copied().collect::<Vec<_>>());
         let end = units::grouped(rest.first_record + u64::from(rest.records));
         let mut what = format!("{why}; the topic has the input up to record {end}");
         if !rest.missing.is_empty() {
             let first = units::grouped(rest.first_record + 1);
-            what = format!("{what}, except in {} from record {first} on", named(&rest.missing));
+            let missing = numbered(&rest.missing.keys().copied().collect::<Vec<_>>());
+            let perhaps = if self.uncertain.is_empty() { "" } else { "perhaps " };
+            what = format!("{what}, except {perhaps}in {missing} from record {first} on");
         }
-        let caution = match self.uncertain.is_empty() {
-            true => failure.advice.clone(),
-            false => Some(format!(
-                "{} may have those records, and would get them twice",
-                named(&self.uncertain)
-            )),
-        };
+        // The advice for an unknown effect is to check before repeating, which resuming makes unnecessary.
+        let caution = failure.advice.clone().filter(|_| self.uncertain.is_empty());
         let caution = caution.map(|text| format!("{text}; ")).unwrap_or_default();
         let is_partial = had_effect && !rest.missing.is_empty() && !is_interrupted;
         let failure = if is_partial { Failure::unknown(what) } else { Failure { what, ..failure } };

@@ -176,7 +176,7 @@ impl Merge<'_> {
 
     /// Writes or skips the changes. Returns those to try again, because another writer was faster.
     async fn write(&mut self, changes: Vec<Change>) -> Result<Vec<Change>, Failure> {
-        let table = self.run.client.table(&self.run.args.log);
+        let table = self.run.client.single_logs().table(&self.run.args.log);
         let newest = Consistency::linearizable();
         // One call for all keys could exceed the size of a message.
         let rows = try_join_all(changes.iter().map(|c| table.get(c.key.clone(), &newest))).await?;
@@ -223,7 +223,7 @@ impl Merge<'_> {
             if log.table.is_none() || !self.trimmed.contains(&log.name) {
                 continue;
             }
-            let table = run.client.table(&log.name);
+            let table = run.client.single_logs().table(&log.name);
             let found =
                 try_join_all(changes.iter().map(|c| table.get(c.key.clone(), &newest))).await?;
             for row in found.into_iter().filter_map(|found| found.row) {

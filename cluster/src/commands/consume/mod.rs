@@ -35,6 +35,7 @@ use quorate_kit::{
 
 use self::worker::Worker;
 pub use self::{topic::growth_notice, variables::key_file_variable};
+use super::topic::notice;
 use crate::args::{ConsumeArgs, Place};
 
 /// Stands for the value in the command's arguments.
@@ -127,18 +128,20 @@ async fn open(
     let is_open = opened.clone();
     let mut global = global.clone();
     global.other_sites.wait_for_switch = args.wait_for_switch;
-    let client = sdk::listening_client(&global, move |waiting| {
+    let builder = sdk::builder(&global).on_notice(notice::listener("consume", output));
+    let builder = builder.on_waiting(move |waiting| {
         if let Some(line) = explainer.explain(waiting).filter(|_| !is_open.load(Ordering::Relaxed))
         {
             output.note(&line);
         }
-    })?;
+    });
+    let client = sdk::build(builder, &global)?;
     if let Err(error) = client.writing_site(log).await {
         output.remark(&format!("waiting: {}", sdk::plain(error.message())));
         client.await_writing_site(log).await?;
     }
     if scope == Scope::Topic {
-        let consumer = topic::open(args, &client, output).await?;
+        let consumer = topic::open(args, &client.single_logs(), output).await?;
         opened.store(true, Ordering::Relaxed);
         return Ok(consumer);
     }

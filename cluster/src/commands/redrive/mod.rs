@@ -3,12 +3,13 @@
 
 mod destination;
 mod restored;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, BatchBuilder, ClaimOptions, Client, Consistency,
-    CursorMode, CursorPlace, DeadLetter, Error, ErrorKind, LogInfo, ReadRecord,
+    CursorMode, CursorPlace, DeadLetter, ErrorKind, LogInfo, ReadRecord,
 };
 use quorate_kit::{
     exit::{Failure, interrupt},
@@ -18,7 +19,7 @@ use quorate_kit::{
 };
 use serde_json::json;
 
-use self::destination::Destination;
+use self::{destination::Destination, steps::Intent};
 use super::consume::worker_name;
 use crate::args::RedriveArgs;
 
@@ -42,6 +43,8 @@ struct Redrive<'a> {
     client: &'a Client,
     /// `None` in a dry run.
     claim: Option<Acknowledgement>,
+    /// The append at which an earlier run was interrupted. It is the first step of this one.
+    interrupted: Option<Intent>,
     /// By the name of the log.
     destinations: BTreeMap<String, Destination>,
     /// For each log that a header has named, the log that gets its records.
@@ -54,11 +57,12 @@ struct Redrive<'a> {
 /// The cluster refuses it, a record does not name its log, or it would change a table.
 pub async fn run(args: &RedriveArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let client = sdk::client(global)?;
-    let (from, claim) = begin(&client, args).await?;
+    let Beginning { from, claim, interrupted } = begin(&client, args).await?;
     let mut redrive = Redrive {
         args,
         client: &client,
         claim,
+        interrupted,
         destinations: BTreeMap::new(),
         queues: BTreeMap::new(),
     };
@@ -114,14 +118,18 @@ fn header_text<'a>(read: &'a ReadRecord, header: &str) -> Option<&'a str> {
     std::str::from_utf8(value).ok()
 }
 
-/// The first offset to send, and the claim on the cursor.
-async fn begin(
-    client: &Client,
-    args: &RedriveArgs,
-) -> Result<(u64, Option<Acknowledgement>), Failure> {
+struct Beginning {
+    /// The first offset to send.
+    from: u64,
+    claim: Option<Acknowledgement>,
+    interrupted: Option<Intent>,
+}
+
+async fn begin(client: &Client, args: &RedriveArgs) -> Result<Beginning, Failure> {
     if args.dry_run {
         let cursor = views::cursor::find(client, &args.log, CURSOR).await?;
-        return Ok((cursor.map_or(0, |cursor| cursor.offset), None));
+        let from = cursor.map_or(0, |cursor| cursor.offset);
+        return Ok(Beginning { from, claim: None, interrupted: None });
     }
     let create = Some((CursorMode::Ordered, CursorPlace::Oldest));
     let options = ClaimOptions { worker: worker_name(), create, ..ClaimOptions::default() };
@@ -142,7 +150,8 @@ async fn begin(
         lease: Some(options.lease),
         ..Acknowledgement::default()
     };
-    Ok((claimed.next_offset, Some(claim)))
+    let interrupted = Intent::of_state(&claimed.state).filter(|_| args.to.is_none());
+    Ok(Beginning { from: claimed.next_offset, claim: Some(claim), interrupted })
 }
 
 impl Redrive<'_> {
@@ -152,6 +161,9 @@ impl Redrive<'_> {
         let from = from.max(log.start_offset);
         // A record that fails again is appended past this end, so it is not sent round and round.
         let end = log.next_offset.min(from.saturating_add(self.args.limit.unwrap_or(u64::MAX)));
+        self.interrupted.take_if(|intent| intent.offsets.start != from);
+        let interrupted_end = self.interrupted.as_ref().map(|intent| intent.offsets.end);
+        let end = end.max(interrupted_end.unwrap_or(0));
         if from >= end {
             return Ok(());
         }
@@ -164,6 +176,7 @@ impl Redrive<'_> {
                 let to = self.queue(&log, &read).await;
                 let ends = |step: &mut Step| {
                     to.as_ref() != Ok(&step.to)
+                        || interrupted_end == Some(read.offset)
                         || step.batch.len_bytes() > STEP_BYTES
                         || step.batch.record_count() == STEP_RECORDS
                 };
@@ -232,37 +245,39 @@ impl Redrive<'_> {
             }
         };
         let count = u64::from(batch.record_count());
+        let offsets = from_offset..from_offset + count;
         if let Some(claim) = &self.claim {
+            let client = self.client;
+            let producer = (destination.producer, destination.next_sequence);
             let options = AppendOptions {
-                producer: Some((destination.producer, destination.next_sequence)),
+                producer: Some(producer),
                 incarnation: destination.incarnation,
                 ..Default::default()
             };
             let part = AppendPart { log: to.clone(), batch: batch.build()?, options };
-            let done = std::iter::once(from_offset..from_offset + count).collect();
-            let ack = [Acknowledgement { done, ..claim.clone() }];
-            let sent = match self.client.append_and_acknowledge(vec![part.clone()], &ack).await {
-                Err(error) if error.kind() == ErrorKind::CrossGroup && self.args.to.is_none() => {
-                    send_in_steps(self.client, part, &ack[0]).await
-                }
-                sent => sent.map(drop),
+            let is_same = |intent: &Intent| intent.offsets == offsets && intent.to == to;
+            let repeated = match self.interrupted.take().filter(is_same) {
+                Some(intent) => intent.repeat(client, part.clone(), claim).await,
+                None => Ok(false),
             };
-            sent.map_err(|error| located(error.into()))?;
+            if !repeated.map_err(|error| located(error.into()))? {
+                let done = std::iter::once(offsets.clone()).collect();
+                let ack = [Acknowledgement { done, ..claim.clone() }];
+                let sent = match client.append_and_acknowledge(vec![part.clone()], &ack).await {
+                    Err(error)
+                        if error.kind() == ErrorKind::CrossGroup && self.args.to.is_none() =>
+                    {
+                        let intent = Intent { offsets, to: to.clone(), producer };
+                        intent.carry_out(client, part, claim).await
+                    }
+                    sent => sent.map(drop),
+                };
+                sent.map_err(|error| located(error.into()))?;
+                destination.next_sequence += 1;
+            }
         }
-        destination.next_sequence += 1;
         destination.sent_records += count;
         destination.failed_at.extend(failed_at);
         Ok(())
     }
-}
-
-/// For a topic's partition in another group. An interruption repeats records, and loses none.
-async fn send_in_steps(
-    client: &Client,
-    part: AppendPart,
-    done: &Acknowledgement,
-) -> Result<(), Error> {
-    client.acknowledge(&Acknowledgement { done: Vec::new(), ..done.clone() }).await?;
-    client.append_with(&part.log, part.batch, &part.options).await?;
-    client.acknowledge(done).await.map(drop)
 }

@@ -4,16 +4,15 @@ use std::{io::Read as _, os::unix::ffi::OsStrExt, path::Path};
 
 use bytes::Bytes;
 use quorate_client::{
-    AppendOptions, Appended, Effect, Error, ErrorKind, MAX_RECORD_BYTES, Record,
-    table::{Expect, Table, Write},
-    topic::KeyLogs,
+    AppendOptions, Effect, Error, ErrorKind, ErrorReason, MAX_RECORD_BYTES, Record,
+    table::{Committed, Expect, Table, Write},
 };
 use quorate_kit::{
     exit::Failure,
     input::source,
     options::Global,
     output::{Output, units},
-    sdk,
+    sdk, shell,
     ttl::Ttl,
 };
 
@@ -85,7 +84,7 @@ struct Put {
 }
 
 /// The condition on the command line.
-pub(super) fn condition(args: &ChangeArgs) -> Option<Expect> {
+fn condition(args: &ChangeArgs) -> Option<Expect> {
     let presence = args.if_present.then_some(Expect::PRESENT);
     args.if_offset.map(Expect::Offset).or(presence).or(args.if_absent.then_some(Expect::Absent))
 }
@@ -106,12 +105,14 @@ async fn delete_row(
     table: &Table,
     args: &ChangeArgs,
     key: &Bytes,
-) -> Result<(Appended, Option<bool>), Error> {
+) -> Result<(Committed, Option<bool>), Error> {
     let attempt = |expect: Option<Expect>| async move {
         let write =
             begin(table, args, key, expect).delete_with_headers(key.clone(), args.headers.clone());
-        let had_row = expect.map(|expect| expect != Expect::Absent);
-        write.commit().await.map(|appended| (appended, had_row))
+        let committed = write.commit_reported().await?;
+        let was_in_several = (committed.logs.len() > 1).then_some(true);
+        let had_row = expect.map(|expect| expect != Expect::Absent).or(was_in_several);
+        Ok::<_, Error>((committed, had_row))
     };
     if condition(args).is_none() {
         for guess in [Expect::PRESENT, Expect::Absent] {
@@ -119,6 +120,7 @@ async fn delete_row(
                 Err(error) if error.effect() == Effect::None => match error.kind() {
                     ErrorKind::KeyMismatch => {}
                     ErrorKind::NotAllowed | ErrorKind::Unsupported => break,
+                    _ if error.reason() == Some(&ErrorReason::Partitioned) => break,
                     _ => return Err(error),
                 },
                 result => return result,
@@ -128,18 +130,18 @@ async fn delete_row(
     attempt(condition(args)).await
 }
 
-/// Makes the change in one log. The result is that of [`delete_row`].
+/// Makes the change. The result is that of [`delete_row`].
 async fn write_to(
     table: &Table,
     args: &ChangeArgs,
     key: &Bytes,
     put: Option<&Put>,
-) -> Result<(Appended, Option<bool>), Error> {
+) -> Result<(Committed, Option<bool>), Error> {
     let Some(Put { value, ttl }) = put else { return delete_row(table, args, key).await };
     let write = Ttl::set(begin(table, args, key, condition(args)), *ttl);
     let record =
         Record { key: Some(key.clone()), value: value.clone(), headers: args.headers.clone() };
-    Ok((write.put_record(record).commit().await?, None))
+    Ok((write.put_record(record).commit_reported().await?, None))
 }
 
 /// Writes the row, or deletes it if there is no `put`.
@@ -152,18 +154,12 @@ async fn commit(
 ) -> Result<(), Failure> {
     let client = sdk::client(global)?.with_acknowledgement(args.ack.into());
     let deletes = put.is_none();
-    let expires = matches!(put, Some(Put { ttl: Some(Ttl::After(_)), .. }));
-    let KeyLogs { logs, unanswered } =
-        partitions::logs(&client, args, &key, deletes, expires).await?;
-    let (log, earlier) = logs.split_last().expect("a change has at least one log");
-    for (position, log) in earlier.iter().enumerate() {
-        let written = write_to(&client.table(log), args, &key, put.as_ref()).await;
-        written.map_err(|error| partitions::after(&logs[..position], failure(error)))?;
-    }
-    let written = write_to(&client.table(log), args, &key, put.as_ref()).await;
+    let table = partitions::table(&client, &args.log, args.partition);
+    let written = write_to(&table, args, &key, put.as_ref()).await;
     client.close().await;
-    let (appended, had_row) =
-        written.map_err(|error| partitions::after(earlier, failure(error)))?;
+    let (Committed { appended, logs, unanswered, .. }, had_row) =
+        written.map_err(|error| failure(error, args, &key))?;
+    let (log, earlier) = logs.split_last().expect("a change has at least one log");
     let shown = quoted(&key);
     let mut document = serde_json::json!({
         "log": log,
@@ -194,11 +190,34 @@ async fn commit(
     output.answer_verbatim(&document, || format!("{done} at offset {}\n", appended.first_offset))
 }
 
-fn failure(error: Error) -> Failure {
+/// The command that reads the key. A key that would need quotes or look like an option is in hexadecimal.
+fn get_command(args: &ChangeArgs, key: &[u8]) -> String {
+    let partition = args.partition.map(|index| format!("--partition {index} ")).unwrap_or_default();
+    let table = shell::operand(&args.log);
+    match std::str::from_utf8(key) {
+        Ok(text) if shell::operand(text) == text => {
+            format!("`quorate get {partition}{table} {text}`")
+        }
+        _ => {
+            format!("`quorate get {partition}--key-hex {table} {}`", shell::word(&units::hex(key)))
+        }
+    }
+}
+
+fn failure(error: Error, args: &ChangeArgs, key: &[u8]) -> Failure {
+    let get = get_command(args, key);
+    if let (ErrorKind::KeyMismatch, Some(offset)) = (error.kind(), error.key_offset()) {
+        return Failure::from(error).advise(format!(
+            "read the row with {get}, and use --if-offset {offset} if the change is still right"
+        ));
+    }
     match error.effect() {
-        Effect::Unknown => Failure::from(error).advise(
-            "it may have taken effect, or may still; check with quorate get before you repeat it",
-        ),
+        Effect::Unknown if error.reason() == Some(&ErrorReason::Partitioned) => {
+            Failure::from(error).advise("repeat the command, to change it in its other partitions")
+        }
+        Effect::Unknown => Failure::from(error).advise(format!(
+            "it may have taken effect, or may still; check with {get} before you repeat it"
+        )),
         Effect::None | Effect::Applied => error.into(),
     }
 }

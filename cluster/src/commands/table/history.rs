@@ -30,7 +30,7 @@ pub(super) async fn run(
     let default = if output.is_json() { Show::Json } else { Show::Full };
     let mut writer = RecordWriter::stdout(args.format.unwrap_or(default))?;
     for log in client.topics().log_names(&args.log, args.partition, consistency).await? {
-        let found = client.table(&log).get_many(keys.to_vec(), consistency).await?;
+        let found = client.single_logs().table(&log).get_many(keys.to_vec(), consistency).await?;
         if args.source.header {
             remark_header(&found.header, None, output);
         }

@@ -3,16 +3,24 @@
 use bytes::Bytes;
 use quorate_client::{
     Client, Consistency, Error,
-    table::Row,
-    topic::{KeyChange, KeyLogs, Lookup, log_name},
+    table::{Row, Table},
+    topic::Lookup,
 };
 use quorate_kit::{exit::Failure, output::Output};
 
 use super::quoted;
 use crate::{
-    args::{ChangeArgs, GetArgs},
+    args::GetArgs,
     commands::{read::remark_header, topic::render::numbered},
 };
+
+/// The table that a keyed command names. It covers a whole topic also on nodes of release 0.9.0.
+pub(super) fn table(client: &Client, name: &str, partition: Option<u32>) -> Table {
+    match partition {
+        Some(index) => client.table(name).partition(index),
+        None => client.table(name).look_up_partitions(),
+    }
+}
 
 /// The rows of some keys, in the order of the keys.
 pub(super) struct Rows {
@@ -28,14 +36,7 @@ pub(super) async fn rows(
     consistency: &Consistency,
     output: Output,
 ) -> Result<Rows, Failure> {
-    let topics = client.topics();
-    let table = client.table(&log_name(&args.log, args.partition.unwrap_or(0)));
-    let plain = table.get_many(keys.to_vec(), consistency);
-    let found = match args.partition {
-        Some(_) => Lookup::Plain(Box::new(plain.await?)),
-        None => topics.get_or_search(&args.log, keys, consistency, Box::pin(plain)).await?,
-    };
-    let search = match found {
+    let search = match table(client, &args.log, args.partition).look_up(keys, consistency).await? {
         Lookup::Searched(search) => search,
         Lookup::Plain(found) => {
             if args.source.header {
@@ -69,35 +70,4 @@ pub(super) async fn rows(
         output.remark(&if output.is_json() { document.to_string() } else { notice });
     }
     Ok(Rows { rows, complete: search.check_complete() })
-}
-
-/// The logs to which a change of the key is written, in order. There is at least one.
-pub(super) async fn logs(
-    client: &Client,
-    args: &ChangeArgs,
-    key: &Bytes,
-    deletes: bool,
-    expires: bool,
-) -> Result<KeyLogs, Failure> {
-    if let Some(index) = args.partition {
-        return Ok(KeyLogs::only(log_name(&args.log, index)));
-    }
-    let change = KeyChange {
-        key: key.clone(),
-        deletes,
-        expires,
-        expect: super::change::condition(args),
-        incarnation: args.if_incarnation,
-        needs_one_log: args.writer_epoch.is_some(),
-    };
-    Ok(client.topics().logs_for(&args.log, &change).await?)
-}
-
-/// The failure of a write to one log, after the change has reached those in `done`.
-pub(super) fn after(done: &[String], failure: Failure) -> Failure {
-    if done.is_empty() {
-        return failure;
-    }
-    Failure::unknown(format!("the key was changed only in {}: {failure}", done.join(", ")))
-        .advise("repeat the command, to change it in its other partitions")
 }

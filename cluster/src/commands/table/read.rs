@@ -28,7 +28,10 @@ use quorate_kit::{
 use super::{partitions, quoted};
 use crate::{
     args::{GetArgs, RowSource, ScanArgs},
-    commands::read::{remark_header, required, show},
+    commands::{
+        read::{remark_header, required, show},
+        topic::notice,
+    },
 };
 
 /// The most missing keys that an error names.
@@ -41,7 +44,7 @@ const NAMED_KEYS: usize = 10;
 pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let keys = args.keys.iter().map(|key| args.key_form.bytes(key));
     let keys = keys.collect::<Result<Vec<_>, _>>()?;
-    let (client, consistency) = open(&args.source, global).await?;
+    let (client, consistency) = open(sdk::client(global)?, &args.source).await?;
     if args.history {
         return super::history::run(&client, args, &keys, &consistency, output).await;
     }
@@ -83,7 +86,8 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
     let key = |key: &Option<OsString>| key.as_ref().map(|key| args.key_form.bytes(key)).transpose();
     let (prefix, from, to) = (key(&args.prefix)?, key(&args.from)?, key(&args.to)?);
     let (prefix, from) = (prefix.unwrap_or_default(), from.unwrap_or_default());
-    let (client, consistency) = open(&args.source, global).await?;
+    let client = sdk::noticing_client(global, notice::listener("scan", output))?;
+    let (client, consistency) = open(client, &args.source).await?;
     let table = client.table(&args.log);
     let default = if output.is_json() { Show::Json } else { Show::Full };
     let mut writer = RecordWriter::stdout(args.format.unwrap_or(default))?;
@@ -119,8 +123,7 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
 }
 
 /// The client, and what its answers must include.
-async fn open(source: &RowSource, global: &Global) -> Result<(Client, Consistency), Failure> {
-    let mut client = sdk::client(global)?;
+async fn open(mut client: Client, source: &RowSource) -> Result<(Client, Consistency), Failure> {
     if let Some(node) = &source.node {
         client = client.pinned_to(&sdk::endpoint(&client, node).await?);
     }

@@ -2,7 +2,9 @@
 
 mod change;
 pub mod notice;
+mod records;
 pub mod render;
+mod rewind;
 mod show;
 
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
@@ -17,13 +19,24 @@ use crate::args::TopicCommand;
 pub async fn run(command: &TopicCommand, global: &Global, output: Output) -> Result<(), Failure> {
     let client = &sdk::client(global)?;
     match command {
-        TopicCommand::Create { name, partitions, if_absent, settings } => {
-            change::create(client, name, *partitions, &settings.edits(), *if_absent, output).await
+        TopicCommand::Create { name, partitions, if_absent, with_defaults, settings } => {
+            let creation = change::Creation {
+                name,
+                partitions: *partitions,
+                edits: &settings.edits(),
+                if_absent: *if_absent,
+                with_defaults: *with_defaults,
+            };
+            change::create(client, creation, output).await
         }
         TopicCommand::Produce(args) => super::append::topic::run(args, global, output).await,
         TopicCommand::Consume(args) => {
             super::consume::run(args, Scope::Topic, global, output).await
         }
+        TopicCommand::Read(args) => records::read(client, args, output).await,
+        TopicCommand::Tail(args) => records::tail(client, args, output).await,
+        TopicCommand::Scan(args) => records::scan(client, args, output).await,
+        TopicCommand::Rewind(args) => rewind::run(client, args, output).await,
         TopicCommand::List { prefix } => show::list(client, prefix, output).await,
         TopicCommand::Describe { name } => show::describe(client, name, output).await,
         TopicCommand::Lag { name, cursor } => {

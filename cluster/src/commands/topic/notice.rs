@@ -1,13 +1,15 @@
-//! The notice that a command's log is one partition of several.
+//! The notice that a command's log is one partition of several, or that it leaves out compacted keys.
 //!
-//! The lookup runs next to the command. If it fails, there is no notice, and the command is
-//! unaffected: it may need neither a majority nor the permission to describe the log. Only a
-//! command that creates or deletes the log waits for it first.
+//! The answers to reads and claims say so themselves, and reach the [`listener`]. Other answers don't, so a lookup runs
+//! next to those commands. If it fails, there is no notice, and the command is unaffected: it may need neither a
+//! majority nor the permission to describe the log.
 
-use std::{pin::pin, time::Duration};
+use std::{pin::pin, sync::Mutex, time::Duration};
 
 use futures::future::LocalBoxFuture;
-use quorate_client::{Client, Consistency, Error, ErrorKind, LogInfo, topic::TopicError};
+use quorate_client::{
+    Client, Consistency, Error, ErrorKind, LogInfo, Notice, NoticeKind, topic::TopicError,
+};
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -15,68 +17,115 @@ use quorate_kit::{
     sdk, shell,
 };
 use quorate_proto::topics::{
-    CREATING, DELETING, ID, Mark, attribute, is_topic_name, log_name, partition_count, split_name,
+    CREATING, DELETING, Mark, attribute, is_topic_name, log_name, partition_count, split_name,
 };
 
 use crate::args::{Command, CursorCommand, LogCommand};
 
-/// How long a command that has succeeded waits for its notice.
-const WAIT_AFTER_SUCCESS: Duration = Duration::from_secs(2);
-/// The same after a failure, which may be an outage.
+/// How long a command waits for its lookup.
+const WAIT_FOR_LOOKUP: Duration = Duration::from_secs(2);
+/// How long a failed command waits for it. That is short, because the cluster may be down.
 const WAIT_AFTER_FAILURE: Duration = Duration::from_millis(300);
-/// How long the creation of a log such as `orders/1` waits to learn if that is a lost partition.
-const WAIT_BEFORE_CREATION: Duration = Duration::from_secs(5);
+
+/// The notices of this process's command. With JSON, they are printed only when it has succeeded.
+static GIVEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
+
+fn give(notice: String, output: Output) {
+    output.note(&notice);
+    GIVEN.lock().expect("nothing panics while holding it").push(notice);
+}
+
+/// Prints what a command's answers leave out. `instead` is the subcommand of `quorate topic` that covers it.
+pub fn listener(instead: &'static str, output: Output) -> impl Fn(&Notice) + Send + Sync {
+    move |Notice { log, kind, .. }| {
+        let notice = match kind {
+            NoticeKind::OnePartition { partitions } => {
+                one_of(log, log, &first_of(*partitions), COVERS_ONE, instead)
+            }
+            NoticeKind::SkipsCompacted => format!(
+                "this command leaves out the keys that compaction has kept in {log}; to include \
+                 them, use {}",
+                match instead {
+                    "consume" => "`quorate topic consume`, once all nodes run release 0.10.0",
+                    _ => "--compacted",
+                }
+            ),
+            // The keyed commands name unanswered partitions in their results.
+            _ => return,
+        };
+        give(notice, output);
+    }
+}
+
+const COVERS_ONE: &str = "this command covers only that one";
+
+fn first_of(count: u32) -> String {
+    format!("partition 0 of the {count} partitions")
+}
+
+fn one_of(log: &str, topic: &str, partition: &str, effect: &str, instead: &str) -> String {
+    let how = match instead {
+        "describe" => "repeat it for each of the logs in",
+        _ => "see",
+    };
+    format!(
+        "{log} is {partition} of the topic {topic}, and {effect}; for the whole topic, {how} `quorate topic {instead} {}`",
+        shell::operand(topic)
+    )
+}
+
+/// When a command's log is looked up.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum When {
+    /// Only if it is missing, to explain a lost partition.
+    IfMissing,
+    Meanwhile,
+    /// First, because the command deletes it.
+    BeforeDeletion,
+}
 
 /// The one log that a command uses.
 pub struct Subject {
     log: String,
     /// The subcommand of `quorate topic` that covers all partitions. `describe` only lists them.
     instead: &'static str,
-    /// The command may create the log.
-    creates: bool,
-    /// The command deletes the log, so the notice has to come first.
-    deletes: bool,
+    when: When,
 }
 
 impl Subject {
-    /// `None` if the command has no such log, or gives its own notice.
+    /// `None` if the command has no such log.
     pub fn of(command: &Command) -> Option<Self> {
-        let on = |log: &str, instead| Self {
-            log: log.to_owned(),
-            instead,
-            creates: false,
-            deletes: false,
-        };
-        // A keyed command searches the whole topic, unless it names a partition.
-        let keyed = |log: &str, partition: Option<u32>| {
-            let log = log_name(log, partition.unwrap_or(0));
-            split_name(&log).map(|_| on(&log, "describe"))
-        };
+        let on = |log: &str, instead| Self { log: log.to_owned(), instead, when: When::Meanwhile };
+        let answered = |log: &str| Self { when: When::IfMissing, ..on(log, "describe") };
+        let keyed =
+            |log: &str, partition: Option<u32>| answered(&log_name(log, partition.unwrap_or(0)));
         Some(match command {
-            Command::Append(args) => Self { creates: args.create, ..on(&args.log, "produce") },
-            Command::Consume(args) => on(&args.log, "consume"),
-            Command::Read(args) => on(&args.log, "describe"),
-            Command::Tail(args) => on(&args.log, "describe"),
-            Command::Scan(args) => on(&args.log, "describe"),
+            Command::Append(args) => on(&args.log, "produce"),
+            Command::Consume(args) => answered(&args.log),
+            Command::Read(args) => answered(&args.log),
+            Command::Tail(args) => answered(&args.log),
+            Command::Scan(args) => answered(&args.log),
             Command::Fence(args) => on(&args.log, "describe"),
             Command::Redrive(args) => on(&args.log, "describe"),
-            Command::Get(args) => keyed(&args.log, args.partition)?,
-            Command::Put(args) => keyed(&args.change.log, args.change.partition)?,
-            Command::DeleteKey(args) => keyed(&args.change.log, args.change.partition)?,
+            Command::Get(args) => keyed(&args.log, args.partition),
+            Command::Put(args) => keyed(&args.change.log, args.change.partition),
+            Command::DeleteKey(args) => keyed(&args.change.log, args.change.partition),
             Command::Cursor(args) => match &args.command {
-                CursorCommand::List { log, .. }
-                | CursorCommand::Show { log, .. }
-                | CursorCommand::Move { log, .. }
-                | CursorCommand::Hold { log, .. }
-                | CursorCommand::Delete { log, .. } => on(log, "lag"),
+                CursorCommand::List { log, .. } | CursorCommand::Show { log, .. } => answered(log),
+                CursorCommand::Move { log, .. } => on(log, "rewind"),
+                CursorCommand::Hold { log, .. } | CursorCommand::Delete { log, .. } => {
+                    on(log, "lag")
+                }
             },
             Command::Log(args) => match &args.command {
                 LogCommand::List { .. } => return None,
-                LogCommand::Create { name, .. } => Self { creates: true, ..on(name, "describe") },
-                LogCommand::Delete { name, .. } => Self { deletes: true, ..on(name, "delete") },
+                LogCommand::Delete { name, .. } => {
+                    Self { when: When::BeforeDeletion, ..on(name, "delete") }
+                }
                 LogCommand::Retention(args) => on(&args.name, "configure"),
                 LogCommand::TableLimits(args) => on(&args.name, "describe"),
-                LogCommand::ReadLevel { name, .. }
+                LogCommand::Create { name, .. }
+                | LogCommand::ReadLevel { name, .. }
                 | LogCommand::ArchiveReads { name, .. }
                 | LogCommand::Describe { name, .. }
                 | LogCommand::GiveUp { name, .. }
@@ -86,65 +135,50 @@ impl Subject {
         })
     }
 
-    /// It is [`TopicError::Lost`] if the command would create a log in a lost partition's place.
-    async fn notice(&self, client: &Client) -> Result<Option<String>, TopicError> {
-        let name = &self.log;
-        let log = describe(client, name).await?;
-        if let Some(Mark { topic, index, .. }) = log.as_ref().and_then(Mark::of) {
-            return Ok(Some(self.one_of(topic, &format!("partition {index}"))));
-        }
-        if let Some(count @ 2..) = log.as_ref().and_then(partition_count) {
-            return Ok(Some(self.one_of(name, &format!("partition 0 of the {count} partitions"))));
-        }
-        if log.as_ref().is_some_and(|log| !self.creates || attribute(log, ID).is_some()) {
-            return Ok(None);
-        }
-        let (topic, partition) = split_name(name).unwrap_or((name, 0));
+    async fn look_up(&self, client: &Client) -> Result<Option<Finding>, Error> {
+        let Some(log) = describe(client, &self.log).await? else {
+            return Ok(self.explain_missing(client).await?.map(Finding::Missing));
+        };
+        let effect = match self.when {
+            When::BeforeDeletion => "the topic loses it",
+            _ => COVERS_ONE,
+        };
+        let (topic, partition) = match (Mark::of(&log), partition_count(&log)) {
+            (Some(Mark { topic, index, .. }), _) => (topic, format!("partition {index}")),
+            (None, Some(count @ 2..)) => (self.log.as_str(), first_of(count)),
+            _ => return Ok(None),
+        };
+        Ok(Some(Finding::Partition(one_of(&self.log, topic, &partition, effect, self.instead))))
+    }
+
+    /// Another of the topic's logs shows whether it should have this one.
+    async fn explain_missing(&self, client: &Client) -> Result<Option<String>, Error> {
+        let (topic, partition) = split_name(&self.log).unwrap_or((&self.log, 0));
         if !is_topic_name(topic) {
             return Ok(None);
         }
-        // Another of the topic's logs shows whether it should have this one.
         let other = log_name(topic, u32::from(partition == 0));
-        let level =
-            if self.creates { Consistency::linearizable() } else { Consistency::eventual() };
-        let (other, _) = client.describe_log(&other, &level).await?;
+        let (other, _) = client.describe_log(&other, &Consistency::eventual()).await?;
         let count = partition_count(&other).unwrap_or(1);
         if count > 1 && partition >= count {
-            return Ok(Some(format!(
-                "the topic {topic} has only the partitions 0 to {}",
-                count - 1
-            )));
+            let last = count - 1;
+            return Ok(Some(format!("the topic {topic} has only the partitions 0 to {last}")));
         }
         let is_expected = if partition == 0 { Mark::of(&other).is_some() } else { count > 1 };
         let is_changing = !other.mirror.is_empty()
             || !other.copying.is_empty()
             || [CREATING, DELETING].iter().any(|name| attribute(&other, name).is_some());
-        if !is_expected || is_changing {
-            return Ok(None);
-        }
         let lost = TopicError::Lost { topic: topic.to_owned(), partition };
-        if self.creates && log.is_none() {
-            return Err(lost);
-        }
-        let caution =
-            if self.creates { ". A new log of its name is in the way of both" } else { "" };
-        Ok(Some(format!("{lost}{caution}")))
+        Ok((is_expected && !is_changing).then(|| lost.to_string()))
     }
+}
 
-    fn one_of(&self, topic: &str, partition: &str) -> String {
-        let effect =
-            if self.deletes { "the topic loses it" } else { "this command covers only that one" };
-        let how = match self.instead {
-            "describe" => "repeat it for each of the logs in",
-            _ => "see",
-        };
-        format!(
-            "{} is {partition} of the topic {topic}, and {effect}; for the whole topic, {how} `quorate topic {} {}`",
-            self.log,
-            self.instead,
-            shell::operand(topic)
-        )
-    }
+/// What a lookup has found out about a log.
+enum Finding {
+    /// The notice that it is a partition.
+    Partition(String),
+    /// Why the topic lacks it.
+    Missing(String),
 }
 
 /// Any replica may describe the log, but only a current one may report it as missing.
@@ -158,55 +192,71 @@ async fn describe(client: &Client, name: &str) -> Result<Option<LogInfo>, Error>
     Ok(None)
 }
 
-/// Runs a command, and prints the notice about its log if there is one.
+/// Runs a command, and prints the notices about its log.
 ///
 /// # Errors
 /// Those of the command.
 pub async fn around(
     subject: Option<Subject>,
+    command: LocalBoxFuture<'_, Result<Exit, Failure>>,
+    global: &Global,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let exit = match subject {
+        Some(subject) => with_lookup(&subject, command, global, output).await?,
+        None => command.await?,
+    };
+    // With JSON, the error of a failed command is its only line on stderr.
+    if output.is_json() {
+        for notice in GIVEN.lock().expect("nothing panics while holding it").iter() {
+            output.remark(&serde_json::json!({ "notice": notice }).to_string());
+        }
+    }
+    Ok(exit)
+}
+
+async fn with_lookup(
+    subject: &Subject,
     mut command: LocalBoxFuture<'_, Result<Exit, Failure>>,
     global: &Global,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let Some(subject) = subject else { return command.await };
+    // It returns why the log is missing.
     let mut lookup = pin!(async {
         let client = sdk::listening_client(global, |_| {}).ok()?;
-        let notice = match subject.notice(&client).await {
-            Err(lost @ TopicError::Lost { .. }) => return Some(Err(lost)),
-            found => found.ok()??,
-        };
-        output.note(&notice);
-        Some(Ok(notice))
+        match subject.look_up(&client).await.ok()?? {
+            Finding::Missing(why) => return Some(why),
+            Finding::Partition(notice) if subject.when != When::IfMissing => give(notice, output),
+            Finding::Partition(_) => {}
+        }
+        None
     });
-    let within = tokio::time::timeout;
-    let (notice, ended) = if subject.deletes || subject.creates {
-        let is_numbered = subject.creates && split_name(&subject.log).is_some();
-        let wait = if is_numbered { WAIT_BEFORE_CREATION } else { WAIT_AFTER_SUCCESS };
-        match within(wait.min(global.timeout()), lookup).await.ok().flatten() {
-            Some(Err(lost)) => return Err(Failure::refused(format!("no log was created: {lost}"))),
-            notice => (notice, command.await),
-        }
-    } else {
-        tokio::select! {
-            notice = &mut lookup => (notice, command.await),
-            ended = &mut command => {
-                let wait = if ended.is_ok() { WAIT_AFTER_SUCCESS } else { WAIT_AFTER_FAILURE };
-                (within(wait, lookup).await.ok().flatten(), ended)
-            }
-        }
+    let is_missing = |failure: &Failure| failure.detail.is_missing_log(&subject.log);
+    let within = async |limit: Duration, lookup| {
+        tokio::time::timeout(limit.min(global.timeout()), lookup).await.ok().flatten()
     };
-    let Some(Ok(notice)) = notice else { return ended };
-    match ended {
+    let (why_missing, ended) = match subject.when {
+        When::BeforeDeletion => (within(WAIT_FOR_LOOKUP, lookup).await, command.await),
+        When::IfMissing => match command.await {
+            Err(failure) if is_missing(&failure) => {
+                (within(WAIT_FOR_LOOKUP, lookup).await, Err(failure))
+            }
+            ended => return ended,
+        },
+        When::Meanwhile => tokio::select! {
+            why_missing = &mut lookup => (why_missing, command.await),
+            ended = &mut command => {
+                let limit = if ended.is_ok() { WAIT_FOR_LOOKUP } else { WAIT_AFTER_FAILURE };
+                (within(limit, lookup).await, ended)
+            }
+        },
+    };
+    match (ended, why_missing) {
         // The usual advice is to create the log, which would be in the way of the partition.
-        Err(failure) if failure.detail.is_missing_log(&subject.log) => {
+        (Err(failure), Some(why)) if is_missing(&failure) => {
             let what = format!("no log is named {:?}", subject.log);
-            Err(Failure { what, advice: output.is_json().then_some(notice), ..failure })
+            Err(Failure { what, advice: Some(why), ..failure })
         }
-        // With JSON, the error of a failed command is its only line on stderr.
-        Ok(exit) if output.is_json() => {
-            output.remark(&serde_json::json!({ "notice": notice }).to_string());
-            Ok(exit)
-        }
-        ended => ended,
+        (ended, _) => ended,
     }
 }

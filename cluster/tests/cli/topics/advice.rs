@@ -97,9 +97,9 @@ fn hints_name_only_what_helps() {
     let csv = cluster.quorate_with(&words("topic produce t --key-field id"), b"id,name\n1,ada\n");
     let message = text(&csv.stderr);
     assert!(message.contains("--format csv") && !message.contains("--format lines"), "{message}");
-    cluster.wait("the notice", |cluster| {
-        text(&cluster.quorate(&words("scan t")).stderr).contains("repeat it for each")
-    });
+    cluster.ok(&words("put t abc hello"));
+    let notice = text(&cluster.quorate(&words("scan t")).stderr);
+    assert!(cluster.paste_ok(quoted_command(&notice)).contains("hello"));
 }
 
 #[test]

@@ -130,6 +130,8 @@ fn the_commands_of_a_rejoin_keep_newer_changes_in_any_partition() {
     }
     put(&eu, "grown lost", 2);
     put(&eu, "regrown lost", 2);
+    put(&eu, "returned early", 2);
+    put(&eu, "returned lost", 0);
     us.ok(&words("mirror promote dr --force"));
     for row in ["set new", "deleted new", "grown new"] {
         put(&us, row, 0);
@@ -146,7 +148,7 @@ fn the_commands_of_a_rejoin_keep_newer_changes_in_any_partition() {
             assert_eq!(us.ok(&["get", "t", key]).trim(), "new", "{key}");
             has(&printed, &format!("{key:?}"));
         }
-        for key in ["moved", "regrown"] {
+        for key in ["moved", "regrown", "returned"] {
             assert_eq!(us.ok(&["get", "t", key]).trim(), "lost", "{key}");
         }
         for key in ["deleted", "twice"] {

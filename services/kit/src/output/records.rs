@@ -7,7 +7,9 @@ use std::{
 };
 
 use clap::ValueEnum;
-use quorate_client::{ReadBatch, ReadRecord, Record, RecordDetails, table::Row};
+use quorate_client::{
+    ReadBatch, ReadRecord, Record, RecordDetails, schedule::Scheduled, table::Row,
+};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
 
@@ -119,6 +121,9 @@ impl<W: Write> RecordWriter<W> {
         let line = match self.show {
             Show::Json => {
                 let mut view = serde_json::json!(KeyView::of(&row.key));
+                if let Some(partition) = self.partition {
+                    view["partition"] = partition.into();
+                }
                 view["offset"] = row.offset.into();
                 view["timestamp_ms"] = row.timestamp_ms.into();
                 json_text(&view, false)
@@ -126,6 +131,42 @@ impl<W: Write> RecordWriter<W> {
             _ => escaped(&row.key),
         };
         writeln!(self.out, "{line}").map_err(|e| stdout_failed(&e))?;
+        self.written += 1;
+        Ok(())
+    }
+
+    /// Writes a record that waits, with its id and its due time in the places of offset and time.
+    ///
+    /// # Errors
+    /// Stdout can't be written to.
+    pub fn scheduled(&mut self, waiting: &Scheduled) -> Result<(), Failure> {
+        let Scheduled { id, due_ms, record, details, .. } = waiting;
+        let read = ReadRecord { offset: 0, timestamp_ms: 0, record: record.clone() };
+        let written = match self.show {
+            Show::Raw | Show::Value => self.record(&read, details),
+            Show::Full => {
+                let due = units::timestamp(*due_ms);
+                let key = key_column(record.key.as_deref());
+                writeln!(self.out, "{}\t{due}\t{key}\t{}", escaped(id), escaped(&record.value))
+            }
+            Show::Json => {
+                let partition = Some(waiting.partition);
+                let view = RecordView {
+                    partition,
+                    offset: None,
+                    timestamp_ms: None,
+                    ..view(&read, details)
+                };
+                let mut line = serde_json::json!(view);
+                match KeyView::of(id) {
+                    KeyView::Text(text) => line["id"] = text.into(),
+                    KeyView::Hex(hex) => line["id_hex"] = hex.into(),
+                }
+                line["due_ms"] = (*due_ms).into();
+                writeln!(self.out, "{}", json_text(&line, false))
+            }
+        };
+        written.map_err(|e| stdout_failed(&e))?;
         self.written += 1;
         Ok(())
     }

@@ -18,6 +18,7 @@ use super::{
     args::{PromoteArgs, RejoinArgs},
     checks,
     lost::{self, Keep, Saver},
+    newest,
     sites::{DIAGNOSIS_TIMEOUT, Sites},
     time, topics,
     transactions::{self, OldSource},
@@ -197,10 +198,17 @@ fn saved_file(log: &LostLog, dir: Option<&Path>) -> Option<String> {
         .map(|dir| dir.join(lost::file_name(log)).display().to_string())
 }
 
+/// The file to append in place of a saved one, if there is such a file.
+fn newest_file(saved: &str) -> Option<String> {
+    let copy = newest::copy_of(Path::new(saved));
+    copy.exists().then(|| copy.display().to_string())
+}
+
 pub fn loss_document(loss: &Loss, dir: Option<&Path>) -> Value {
     let logs = loss.logs.iter().map(|log| {
         json!({
             "log": log.name, "incarnation": log.incarnation, "file": saved_file(log, dir),
+            "newest_file": saved_file(log, dir).and_then(|file| newest_file(&file)),
             "from_offset": log.offsets.start, "to_offset": log.offsets.end,
             "trimmed_records": log.start_offset.saturating_sub(log.offsets.start),
         })
@@ -257,7 +265,7 @@ pub fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) ->
         }
     }
     let topic_of = |log: &LostLog| loss.topics.iter().find(|topic| topic.has(&log.name));
-    // The first command that writes a key wins, and growth moves keys to the later partitions.
+    // Growth moves keys to the later partitions, so those come first.
     let mut logs: Vec<&LostLog> = loss.logs.iter().collect();
     logs.sort_by_cached_key(|log| {
         let place = split_name(&log.name).filter(|_| log.table && topic_of(log).is_some());
@@ -275,8 +283,15 @@ pub fn loss_text(loss: &Loss, dir: Option<&Path>, elsewhere: Option<&Target>) ->
                 &format!(" (those before {} were trimmed, and {fate} be saved)", log.start_offset);
         }
         if let Some(file) = saved_file(log, dir) {
+            let newest = newest_file(&file);
+            if newest.is_some() {
+                text += &format!("; all are in {file}; those that no other partition outdates are");
+            } else {
+                text += ";";
+            }
+            let file = newest.unwrap_or(file);
             let commands = append_commands(log, topic_of(log), Path::new(&file));
-            text += "; saved for";
+            text += " saved for";
             text += &at_new_source(commands);
         }
         text.push('\n');
@@ -354,5 +369,14 @@ pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Resul
     let mut saver = Saver::new(keep, Progress::counting(output, "lost records"), to_save);
     let loss = sites.mirror.rejoin(&mut saver).await.map_err(|e| sites.failure(e))?;
     drop(saver);
+    if let (Some(loss), Some(dir)) = (&loss, &args.save_lost)
+        && let Err(error) = newest::write_copies(loss, dir)
+    {
+        output.remark(&format!(
+            "warning: all lost records are saved, but where a key has different values in several \
+             partitions, these commands may not write the newest: {}: {error}",
+            dir.display()
+        ));
+    }
     answer(loss.as_ref(), doubtful().await, true)
 }

@@ -11,6 +11,7 @@ mod inventory;
 mod lost;
 mod manage;
 mod metrics;
+mod newest;
 mod serve;
 mod sites;
 mod status;

@@ -1,0 +1,161 @@
+//! Showing, moving and deleting the cursors of a log.
+
+use quorate_proto::v1 as wire;
+
+use super::{CursorHold, CursorInfo, CursorMode, CursorPlace, ms};
+use crate::{
+    call::{Call, rpc},
+    client::Client,
+    consistency::Consistency,
+    errors::Result,
+    logs::present,
+    retry::Safety,
+};
+
+impl Client {
+    /// Returns the cursors of a log, sorted by name, with how far they are behind and who works on them.
+    ///
+    /// # Errors
+    /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    pub async fn cursors(&self, log: &str) -> Result<Vec<CursorInfo>> {
+        self.cursors_with(log, &Consistency::linearizable()).await
+    }
+
+    /// Like [`Self::cursors`], with another consistency than linearizable.
+    ///
+    /// # Errors
+    /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    pub async fn cursors_with(
+        &self,
+        log: &str,
+        consistency: &Consistency,
+    ) -> Result<Vec<CursorInfo>> {
+        Ok(self.cursors_and_header(log, None, consistency).await?.0)
+    }
+
+    /// Returns all cursors of a log, or only `cursor`, and the header of the last answer.
+    ///
+    /// # Errors
+    /// [`LogNotFound`](crate::ErrorKind::LogNotFound), [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
+    pub async fn cursors_and_header(
+        &self,
+        log: &str,
+        cursor: Option<&str>,
+        consistency: &Consistency,
+    ) -> Result<(Vec<CursorInfo>, wire::ReadHeader)> {
+        let name = cursor.unwrap_or_default();
+        let mut all = Vec::new();
+        let mut page_token = String::new();
+        loop {
+            let page = self.describe_cursors(log, name, page_token, consistency).await?;
+            all.extend(page.cursors);
+            if page.next_page.is_empty() || cursor.is_some() {
+                let header = page.header.unwrap_or_default();
+                self.note_omissions(log, "cursors", header.partitions, false);
+                return Ok((all, header));
+            }
+            page_token = page.next_page;
+        }
+    }
+
+    /// Returns one cursor.
+    ///
+    /// # Errors
+    /// [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
+    pub async fn cursor(&self, log: &str, cursor: &str) -> Result<CursorInfo> {
+        self.cursor_with(log, cursor, &Consistency::linearizable()).await
+    }
+
+    /// Like [`Self::cursor`], with another consistency than linearizable.
+    ///
+    /// # Errors
+    /// [`CursorNotFound`](crate::ErrorKind::CursorNotFound)
+    pub async fn cursor_with(
+        &self,
+        log: &str,
+        cursor: &str,
+        consistency: &Consistency,
+    ) -> Result<CursorInfo> {
+        let (found, _) = self.cursors_and_header(log, Some(cursor), consistency).await?;
+        present(found.into_iter().next(), "cursor")
+    }
+
+    pub(crate) async fn describe_cursors(
+        &self,
+        log: &str,
+        cursor: &str,
+        page_token: String,
+        consistency: &Consistency,
+    ) -> Result<wire::DescribeCursorsResponse> {
+        let request = wire::DescribeCursorsRequest {
+            log: log.to_owned(),
+            cursor: cursor.to_owned(),
+            page_size: 0,
+            page_token,
+            consistency: Some(consistency.to_wire()),
+        };
+        let call = Call::read("DescribeCursors", log, consistency);
+        let (answer, _) = self.call(call, rpc!(describe_cursors, request)).await?;
+        Ok(answer)
+    }
+
+    /// Creates a cursor, moves it, or sets what it keeps. A move revokes all claims. `hold`: `None`
+    /// leaves it as it is.
+    ///
+    /// # Errors
+    /// [`Invalid`](crate::ErrorKind::Invalid) if the cursor has another mode, or the offset is past the
+    /// end of the log.
+    pub async fn set_cursor(
+        &self,
+        log: &str,
+        cursor: &str,
+        mode: CursorMode,
+        to: Option<CursorPlace>,
+        hold: Option<CursorHold>,
+    ) -> Result<CursorInfo> {
+        self.set_cursor_of(log, None, cursor, mode, to, hold).await
+    }
+
+    /// Like [`Self::set_cursor`]. If `incarnation` is given, only that incarnation of the log is changed.
+    ///
+    /// # Errors
+    /// The same, and [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation.
+    pub async fn set_cursor_of(
+        &self,
+        log: &str,
+        incarnation: Option<u64>,
+        cursor: &str,
+        mode: CursorMode,
+        to: Option<CursorPlace>,
+        hold: Option<CursorHold>,
+    ) -> Result<CursorInfo> {
+        let request = wire::SetCursorRequest {
+            log: log.to_owned(),
+            cursor: cursor.to_owned(),
+            incarnation,
+            mode: mode.to_wire(),
+            to: to.map(CursorPlace::to_wire),
+            hold: hold.map(|hold| wire::CursorHold {
+                max_bytes: hold.max_bytes,
+                max_age_ms: hold.max_age.map(ms),
+            }),
+        };
+        let call = Call::write("SetCursor", log, Safety::Repeatable);
+        let (answer, endpoint) = self.send_set_cursor(call, request).await?;
+        self.confirm(log, &endpoint, answer.stamp.as_ref());
+        present(answer.cursor, "cursor")
+    }
+
+    /// Deletes a cursor. Returns whether there was one.
+    ///
+    /// # Errors
+    /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    pub async fn delete_cursor(&self, log: &str, cursor: &str) -> Result<bool> {
+        let (log_name, cursor) = (log.to_owned(), cursor.to_owned());
+        let request = wire::DeleteCursorRequest { log: log_name, cursor, incarnation: None };
+        let call = Call::write("DeleteCursor", log, Safety::Repeatable);
+        let (answer, endpoint) = self.call(call, rpc!(delete_cursor, request)).await?;
+        self.confirm(log, &endpoint, answer.stamp.as_ref());
+        Ok(answer.existed)
+    }
+}

@@ -1,0 +1,102 @@
+//! Moving a cursor in all partitions of a topic.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures::future::BoxFuture;
+
+use super::{
+    Topics,
+    start::{WholeTopic, find_bookmark},
+};
+use crate::{
+    Consistency, CursorInfo, CursorMode, CursorPlace, Effect, ErrorKind, LogInfo, Result,
+    read_progress::Start,
+};
+
+/// Where [`Topics::rewind`] moves a cursor.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Rewind {
+    /// The oldest record, including those that compaction has kept.
+    Oldest,
+    /// After the newest record.
+    End,
+    /// The first record with this timestamp or a later one, or else the end.
+    TimestampMs(u64),
+}
+
+/// The move of one partition's cursor.
+#[derive(Clone, Copy)]
+struct Move {
+    mode: CursorMode,
+    place: CursorPlace,
+}
+
+impl Topics {
+    /// Moves a cursor in all partitions, in either direction, and returns it by partition. Where it is missing, it is
+    /// created as an ordered cursor. Its workers lose their claims, and continue from the new offsets.
+    ///
+    /// # Errors
+    /// There is no such topic, or a partition is lost or can't be reached. All partitions are checked before the first
+    /// move. The moves are not atomic: if the effect is [unknown](Effect::Unknown), repeat the call.
+    pub fn rewind<'a>(
+        &'a self,
+        name: &'a str,
+        cursor: &'a str,
+        to: Rewind,
+    ) -> BoxFuture<'a, Result<Vec<CursorInfo>>> {
+        Box::pin(async move {
+            let whole = &self.whole(name, &Consistency::linearizable()).await?;
+            let moves = whole.each(|_, log| Box::pin(plan(whole, log, cursor, to))).await?;
+            let has_moved = &AtomicBool::new(false);
+            let moved = whole.each(|index, log| {
+                let Move { mode, place } = moves[index as usize];
+                Box::pin(async move {
+                    let incarnation = Some(log.incarnation);
+                    let client = &whole.client;
+                    let set = client.set_cursor_of(
+                        &log.name,
+                        incarnation,
+                        cursor,
+                        mode,
+                        Some(place),
+                        None,
+                    );
+                    let set = set.await;
+                    if !set.as_ref().is_err_and(|error| error.effect() == Effect::None) {
+                        has_moved.store(true, Ordering::Relaxed);
+                    }
+                    set
+                })
+            });
+            moved.await.map_err(|error| {
+                if !has_moved.load(Ordering::Relaxed) {
+                    return error;
+                }
+                let message = format!(
+                    "the cursor may have moved in only some partitions, so repeat this: {}",
+                    error.message()
+                );
+                error.with_message(message).with_effect(Effect::Unknown)
+            })
+        })
+    }
+}
+
+async fn plan(whole: &WholeTopic, log: &LogInfo, cursor: &str, to: Rewind) -> Result<Move> {
+    let mode = match whole.client.cursor(&log.name, cursor).await {
+        Ok(found) => CursorMode::of(&found),
+        Err(error) if error.kind() == ErrorKind::CursorNotFound => CursorMode::Ordered,
+        Err(error) => return Err(error),
+    };
+    let place = match to {
+        Rewind::Oldest => CursorPlace::Oldest,
+        Rewind::End => CursorPlace::End,
+        Rewind::TimestampMs(ms) => {
+            let newest = Consistency::linearizable();
+            let found = find_bookmark(&whole.client, log, Start::TimestampMs(ms), &newest).await?;
+            CursorPlace::Offset(found.next_offset)
+        }
+    };
+    Ok(Move { mode, place })
+}

@@ -1,0 +1,206 @@
+//! Reading the rows of all partitions of a topic, merged by key.
+
+use std::{collections::BTreeMap, fmt};
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+
+use super::{Topics, keys::precedence, scan_pages::Pages, start::in_partition};
+use crate::{
+    Consistency, Result,
+    table::{Row, Scan, Table},
+};
+
+/// A row, and the partition that has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PartitionRow {
+    /// The partition.
+    pub partition: u32,
+    /// The row.
+    pub row: Row,
+}
+
+/// Describes a scan of a topic; from [`Topics::scan`]. Without further settings it covers all rows.
+#[derive(Clone, Debug)]
+#[must_use = "nothing is read before `open`"]
+pub struct TopicScan {
+    topics: Topics,
+    name: String,
+    prefix: Bytes,
+    from_key: Bytes,
+    to_key: Option<Bytes>,
+    keys_only: bool,
+    reverse: bool,
+    max_rows: u64,
+    consistency: Consistency,
+}
+
+impl Topics {
+    /// Reads the rows of all partitions, sorted by the bytes of their keys. If several partitions have a key, it returns
+    /// the row that a [get](Table::get) would: the one that was written last. It reads each partition in pages, so
+    /// the rows are not from one state.
+    ///
+    /// ```no_run
+    /// # async fn list(client: quorate_client::Client) -> Result<(), quorate_client::Error> {
+    /// let mut scanner = client.topics().scan("users").prefix("a").open().await?;
+    /// while let Some(found) = scanner.next().await? {
+    ///     println!("{:?} is in partition {}", found.row.key, found.partition);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn scan(&self, name: &str) -> TopicScan {
+        TopicScan {
+            topics: self.clone(),
+            name: name.to_owned(),
+            prefix: Bytes::new(),
+            from_key: Bytes::new(),
+            to_key: None,
+            keys_only: false,
+            reverse: false,
+            max_rows: 0,
+            consistency: Consistency::of_log(),
+        }
+    }
+}
+
+impl TopicScan {
+    /// Reads only keys that start with `prefix`.
+    pub fn prefix(mut self, prefix: impl Into<Bytes>) -> Self {
+        self.prefix = prefix.into();
+        self
+    }
+
+    /// Starts at this key, or at the first one after it.
+    pub fn from_key(mut self, key: impl Into<Bytes>) -> Self {
+        self.from_key = key.into();
+        self
+    }
+
+    /// Stops before this key.
+    pub fn to_key(mut self, key: impl Into<Bytes>) -> Self {
+        self.to_key = Some(key.into());
+        self
+    }
+
+    /// Leaves out values and headers.
+    pub fn keys_only(mut self) -> Self {
+        self.keys_only = true;
+        self
+    }
+
+    /// Reads the same range from its last key to its first.
+    pub fn reverse(mut self) -> Self {
+        self.reverse = true;
+        self
+    }
+
+    /// Stops after this many rows. 0: no limit.
+    pub fn max_rows(mut self, rows: u64) -> Self {
+        self.max_rows = rows;
+        self
+    }
+
+    /// Sets how fresh each partition's answer must be. Default: its own level. A bookmark in it is ignored.
+    pub fn consistency(mut self, consistency: Consistency) -> Self {
+        self.consistency = consistency.without_bookmark();
+        self
+    }
+
+    /// Starts the scans of all partitions.
+    ///
+    /// # Errors
+    /// There is no such topic, its partitions are not tables, or one is lost or can't be reached. The message names it.
+    pub fn open(self) -> BoxFuture<'static, Result<TopicScanner>> {
+        Box::pin(async move {
+            let whole = self.topics.whole(&self.name, &self.consistency).await?;
+            let pages = whole.logs.iter().map(|log| {
+                let table = whole.client.table(&log.name).incarnation(log.incarnation);
+                Pages::new(self.of_table(&table), self.reverse, whole.topic.partitions)
+            });
+            let pages: Vec<Pages> = pages.collect();
+            let started = whole.each(|index, _| Box::pin(pages[index as usize].clone().started()));
+            Ok(TopicScanner {
+                pages: started.await?,
+                heads: BTreeMap::new(),
+                taken: (0..whole.topic.partitions).collect(),
+                rows_left: (self.max_rows > 0).then_some(self.max_rows),
+                reverse: self.reverse,
+                name: self.name,
+            })
+        })
+    }
+
+    fn of_table(&self, table: &Table) -> Scan {
+        let mut scan = table.scan().prefix(self.prefix.clone()).from_key(self.from_key.clone());
+        if let Some(key) = &self.to_key {
+            scan = scan.to_key(key.clone());
+        }
+        if self.keys_only {
+            scan = scan.keys_only();
+        }
+        if self.reverse {
+            scan = scan.reverse();
+        }
+        scan.max_rows(self.max_rows).consistency(self.consistency.clone())
+    }
+}
+
+/// A scan of a topic in progress; from [`TopicScan::open`].
+pub struct TopicScanner {
+    name: String,
+    /// By partition.
+    pages: Vec<Pages>,
+    /// The next row of each partition that has one, by key.
+    heads: BTreeMap<Bytes, Vec<PartitionRow>>,
+    /// The partitions whose next row has yet to be put into `heads`.
+    taken: Vec<u32>,
+    rows_left: Option<u64>,
+    reverse: bool,
+}
+
+impl TopicScanner {
+    /// Returns the next row, or `None` at the end. This method is cancel safe.
+    ///
+    /// # Errors
+    /// A partition can't be read. The message names it, and the next call tries it again.
+    pub async fn next(&mut self) -> Result<Option<PartitionRow>> {
+        if self.rows_left == Some(0) {
+            return Ok(None);
+        }
+        while let Some(&partition) = self.taken.last() {
+            let next = self.pages[partition as usize].next().await;
+            if let Some(row) = next.map_err(|error| in_partition(&self.name, partition, error))? {
+                self.heads
+                    .entry(row.key.clone())
+                    .or_default()
+                    .push(PartitionRow { partition, row });
+            }
+            self.taken.pop();
+        }
+        let first = if self.reverse { self.heads.pop_last() } else { self.heads.pop_first() };
+        let Some((_, rows)) = first else { return Ok(None) };
+        self.taken.extend(rows.iter().map(|held| held.partition));
+        self.rows_left = self.rows_left.map(|left| left - 1);
+        Ok(rows.into_iter().min_by_key(|held| precedence(&held.row, held.partition)))
+    }
+
+    /// Returns all remaining rows at once. They have to fit into memory.
+    ///
+    /// # Errors
+    /// The same as [`Self::next`].
+    pub async fn collect(mut self) -> Result<Vec<PartitionRow>> {
+        let mut all = Vec::new();
+        while let Some(row) = self.next().await? {
+            all.push(row);
+        }
+        Ok(all)
+    }
+}
+
+impl fmt::Debug for TopicScanner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("TopicScanner").field("name", &self.name).finish_non_exhaustive()
+    }
+}
