@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use quorate_proto::patterns;
+use quorate_proto::{patterns, reserved::ARCHIVE_CURSOR_PREFIX};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -49,7 +49,7 @@ impl Manifest {
     /// The name of the archive's holding cursors and of its reports.
     #[must_use]
     pub fn name(&self) -> String {
-        format!("_archive.{:.8}", self.id)
+        format!("{ARCHIVE_CURSOR_PREFIX}{:.8}", self.id)
     }
 
     /// Whether this is the archive of that cluster.

@@ -1,27 +1,22 @@
 //! Listing logs while some groups are unavailable.
 
-use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::future::BoxFuture;
-use quorate_proto::{groups::name_groups, v1 as wire};
+use quorate_proto::v1 as wire;
 
 use crate::{
-    call::Call,
     client::Client,
     consistency::Consistency,
-    errors::{Error, ErrorKind, Result},
+    errors::Result,
+    listing::{ListRequest, Token},
     logs::{LogInfo, ReadHeader},
-    runtime,
     sites::Page,
     transport::{Endpoint, Transport},
 };
 
-/// A page token is the node's token, followed by this and the number of each missing group. No
-/// log's name has this character.
-const SEPARATOR: char = '*';
-
-/// The end of a page token if a page has lacked the first site.
-const LACKS_FIRST_SITE: &str = "*site";
+/// The size of a page unless the request asks for less.
+const MAX_PAGE: usize = 1000;
 
 /// One page of logs, from [`Client::list_available_logs`].
 #[derive(Clone, Debug)]
@@ -39,17 +34,6 @@ pub struct AvailableLogs {
     /// The first of [several sites](crate::ClientBuilder::other_site) was down for this page or an
     /// earlier one, so the logs that no link covers are left out.
     pub lacks_first_site: bool,
-}
-
-impl AvailableLogs {
-    fn from_page(Page { answer, lacks_first_site }: Page) -> Self {
-        let wire::ListLogsResponse { logs, next_page, headers, missing_groups, .. } = answer;
-        let with_group = |token, group| format!("{token}{SEPARATOR}{group}");
-        let ending = if lacks_first_site { LACKS_FIRST_SITE } else { "" };
-        let next_page = (!next_page.is_empty())
-            .then(|| missing_groups.iter().fold(next_page, with_group) + ending);
-        Self { logs, next_page, headers, missing_groups, lacks_first_site }
-    }
 }
 
 impl Client {
@@ -98,64 +82,90 @@ impl Client {
         page: Option<&str>,
         consistency: &Consistency,
     ) -> Result<AvailableLogs> {
-        let token = page.unwrap_or_default();
-        let without_ending = token.strip_suffix(LACKS_FIRST_SITE);
-        let mut parts = without_ending.unwrap_or(token).split(SEPARATOR);
-        let page_token = parts.next().unwrap_or_default().to_owned();
-        let invalid = |_| Error::invalid("the page token is invalid; pass `next_page` unchanged");
-        let skipped = parts.map(|group| group.parse().map_err(invalid));
-        let skipped: Vec<u32> = skipped.collect::<Result<_>>()?;
+        let token = Token::parse(page)?;
         let request = wire::ListLogsRequest {
-            page_token,
+            page_token: token.of_node.clone(),
             consistency: Some(consistency.to_wire()),
             allow_partial: true,
-            skip_groups: skipped.clone(),
+            skip_groups: token.missing_groups.clone(),
             ..wanted
         };
-        let mut page = self.list_page(&request, consistency).await?;
-        page.lacks_first_site |= without_ending.is_some();
-        let answer = &mut page.answer;
-        // A node of an earlier release doesn't repeat what the earlier pages lacked.
-        answer.missing_groups.extend(skipped);
-        answer.missing_groups.sort_unstable();
-        answer.missing_groups.dedup();
-        Ok(AvailableLogs::from_page(page))
+        let Page { answer, lacks_first_site } = self.list_page(&request, consistency).await?;
+        let wire::ListLogsResponse { logs, next_page, headers, missing_groups, .. } = answer;
+        let next =
+            token.followed_by(Token { of_node: next_page, missing_groups, lacks_first_site });
+        Ok(AvailableLogs {
+            logs,
+            next_page: next.text(),
+            headers,
+            missing_groups: next.missing_groups,
+            lacks_first_site: next.lacks_first_site,
+        })
     }
 
-    /// A partial answer counts as a failed attempt at first, because the group may be electing a
-    /// leader, or the node may be cut off from it.
-    pub(crate) fn most_complete_page<'a>(
+    /// One page of logs. Its token is the last name, and so is valid at every site.
+    pub(crate) fn list_page<'a>(
         &'a self,
         request: &'a wire::ListLogsRequest,
         consistency: &'a Consistency,
-    ) -> BoxFuture<'a, Result<wire::ListLogsResponse>> {
-        Box::pin(async move {
-            let began = runtime::now();
-            let best = &Mutex::new(None::<wire::ListLogsResponse>);
-            let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| async move {
-                let mut request = request.clone();
-                request.skip_groups.extend(self.missing_groups(&to));
-                let answer = transport.list_logs(&to, request.clone(), timeout).await?;
-                let missing = answer.missing_groups.clone();
-                let mut best = best.lock().expect("nothing panics while holding it");
-                if best.as_ref().is_none_or(|best| missing.len() <= best.missing_groups.len()) {
-                    *best = Some(answer);
-                }
-                let is_expected = missing.iter().all(|group| request.skip_groups.contains(group));
-                if is_expected || began.elapsed() >= self.timeout() / 2 {
-                    return Ok(());
-                }
-                // This kind leads to the next node without ejecting this one.
-                let why = format!("{} did not answer", name_groups(missing));
-                Err(Error::of(ErrorKind::NotLeader, why).at(to.as_str()))
-            };
-            let call = Call::read("ListLogs", &request.prefix, consistency);
-            let ended = self.call(call, attempt).await;
-            let best = best.lock().expect("nothing panics while holding it").take();
-            match ended {
-                Ok(_) => Ok(best.expect("an attempt that succeeds leaves an answer")),
-                Err(error) => best.filter(|_| error.is_retryable()).ok_or(error),
-            }
-        })
+    ) -> BoxFuture<'a, Result<Page<wire::ListLogsResponse>>> {
+        Box::pin(self.page_of_sites(request, consistency))
+    }
+}
+
+impl ListRequest for wire::ListLogsRequest {
+    type Answer = wire::ListLogsResponse;
+
+    const RPC: &'static str = "ListLogs";
+
+    fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    fn allows_partial(&self) -> bool {
+        self.allow_partial
+    }
+
+    fn skip_groups(&mut self) -> &mut Vec<u32> {
+        &mut self.skip_groups
+    }
+
+    fn missing_groups(answer: &Self::Answer) -> &[u32] {
+        &answer.missing_groups
+    }
+
+    fn send<'a>(
+        self,
+        transport: &'a dyn Transport,
+        to: &'a Endpoint,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<Self::Answer>> {
+        transport.list_logs(to, self, timeout)
+    }
+
+    fn retain(answer: &mut Self::Answer, is_written_there: &mut dyn FnMut(&str) -> bool) {
+        answer.logs.retain(|log| is_written_there(&log.name));
+    }
+
+    fn merge(&self, pages: Vec<Self::Answer>) -> Self::Answer {
+        // Past the end of the shortest page, that site's logs are unknown.
+        let ends = pages.iter().map(|page| page.next_page.clone());
+        let end = ends.filter(|end| !end.is_empty()).min();
+        let mut merged = wire::ListLogsResponse::default();
+        for page in pages {
+            merged.logs.extend(page.logs);
+            merged.headers.extend(page.headers);
+            merged.missing_groups.extend(page.missing_groups);
+        }
+        merged.logs.retain(|log| end.as_ref().is_none_or(|end| log.name <= *end));
+        merged.logs.sort_by(|a, b| a.name.cmp(&b.name));
+        merged.next_page = end.unwrap_or_default();
+        let asked = self.page_size as usize;
+        let limit = if asked == 0 { MAX_PAGE } else { MAX_PAGE.min(asked) };
+        if merged.logs.len() > limit {
+            merged.logs.truncate(limit);
+            merged.next_page.clone_from(&merged.logs[limit - 1].name);
+        }
+        merged
     }
 }

@@ -16,7 +16,7 @@ use std::{
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use quorate_proto::{route::Layout, v1 as wire};
+use quorate_proto::{reserved::SURVEY_PREFIX, route::Layout, v1 as wire};
 use tokio::sync::watch;
 
 use crate::{
@@ -35,9 +35,6 @@ const SLOW: Duration = Duration::from_millis(500);
 
 /// Longer than an election.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Any group may have a log with this prefix, and none does.
-const NO_LOGS: &str = "_quorate/survey";
 
 /// What a survey has found.
 #[derive(Debug)]
@@ -76,7 +73,8 @@ impl Call<'_> {
     /// Whether it needs a majority in the group of one log.
     fn needs_its_group(&self) -> bool {
         let level = self.requested.map(Consistency::level);
-        self.rpc != "ListLogs" && !matches!(level, Some(Level::Eventual | Level::Bounded(_)))
+        let is_listing = matches!(self.rpc, "ListLogs" | "ListCursors");
+        !is_listing && !matches!(level, Some(Level::Eventual | Level::Bounded(_)))
     }
 }
 
@@ -172,7 +170,7 @@ async fn keep_surveying(transport: Arc<dyn Transport>, surveyor: Surveyor) {
 
 async fn survey(transport: &dyn Transport, routing: &Routing) -> Option<Outage> {
     let request = wire::ListLogsRequest {
-        prefix: NO_LOGS.to_owned(),
+        prefix: SURVEY_PREFIX.to_owned(),
         page_size: 1,
         consistency: Some(Consistency::linearizable().to_wire()),
         allow_partial: true,

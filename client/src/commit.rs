@@ -7,7 +7,7 @@ use crate::{call::Call, client::Client, errors::Result, position::Position, retr
 
 /// Only cursors whose names begin with this can be committed. The permission `read` is enough to
 /// commit and to delete them.
-pub const KAFKA_CURSOR_PREFIX: &str = "kafka:";
+pub const KAFKA_CURSOR_PREFIX: &str = quorate_proto::reserved::KAFKA_CURSOR_PREFIX;
 
 /// What [`Client::commit_cursor`] stores.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -57,7 +57,10 @@ impl Assumptions {
             };
             is_confirmed |= matches!(long, "yes" | "dry-run");
             let values = matches.get_raw(id).into_iter().flatten();
-            for warning in values.filter_map(|value| warning(arg, value.to_str()?)) {
+            // Each end of a range, such as 1..10, has a unit of its own.
+            let ends =
+                values.filter_map(|value| value.to_str()).flat_map(|value| value.split(".."));
+            for warning in ends.filter_map(|end| warning(arg, end)) {
                 found.warnings.push(format!("{name}: {warning}"));
                 found.may_delete |= DELETING.contains(&long);
             }
@@ -105,6 +108,17 @@ mod tests {
     use clap::CommandFactory as _;
 
     use super::*;
+
+    #[test]
+    fn each_end_of_a_range_without_a_unit_gets_a_warning() {
+        let mut command = crate::args::Cli::command();
+        command.build();
+        for (range, count) in [("1..10", 2), ("1s..10", 1), ("1s..5m", 0)] {
+            let line = ["quorate", "consume", "jobs", "--cursor", "w", "--retry-after", range];
+            let found = Assumptions::of(&command, &command.clone().get_matches_from(line));
+            assert_eq!(found.warnings.len(), count, "{found:?}");
+        }
+    }
 
     #[test]
     fn every_duration_and_time_of_every_command_gets_its_warning() {

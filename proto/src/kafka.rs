@@ -4,8 +4,7 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-/// The tables of transactions and their staging logs begin with this.
-pub const TRANSACTION_LOG_PREFIX: &str = "_kafka/txn/";
+pub use crate::reserved::{TRANSACTION_CURSOR_PREFIX, TRANSACTION_LOG_PREFIX};
 
 /// A hash assigns each transactional id to one of this many tables.
 pub const TRANSACTION_TABLES: usize = 16;
@@ -22,10 +21,6 @@ pub const COMMITTING: &str = "committing";
 
 /// While a table has a row with this key, gateways of 0.10.0 or later open no transaction in it.
 pub const DRAIN_KEY: &str = "drain";
-
-/// The cursors that record how much of a commit a partition has. The staging log's nonce in 16 hexadecimal digits, a
-/// dot and the transaction's number follow.
-pub const TRANSACTION_CURSOR_PREFIX: &str = "_progress.txn.";
 
 /// A rule names a transactional id as this, followed by the id.
 pub const TRANSACTION_RULE_PREFIX: &str = "kafka-txn:";

@@ -1,12 +1,7 @@
 //! Which group a log belongs to.
 
 use crate::copy::v1::Opened;
-
-/// The log that records changes of principals.
-pub const AUDIT_LOG: &str = "_quorate/audit";
-
-/// Begins the name of a lock's log. The cluster deletes such a log when it is idle.
-pub const LOCK_PREFIX: &str = "_locks/";
+pub use crate::reserved::{AUDIT_LOG, LOCK_PREFIX};
 
 /// The part of a name that selects the group: the text between the first `{` and the next `}`
 /// unless it is empty, else the whole name. Logs with the same `{tag}` share a group, so one atomic

@@ -1,6 +1,6 @@
 //! What a round says about one log: where its records begin, what it inherits, and its gap.
 
-use quorate_proto::copy::v1::CursorState;
+use quorate_proto::{copy::v1::CursorState, reserved::PROGRESS_CURSOR_PREFIX};
 
 use super::Changed;
 use crate::{
@@ -10,8 +10,6 @@ use crate::{
 
 /// See `LogCopy.incarnation` in `copy.proto`.
 const FIRST_RESTORED_INCARNATION: u64 = 1 << 52;
-/// The cursors in which writers keep their progress. They consume nothing.
-const PROGRESS_PREFIX: &str = "_progress.";
 
 /// What the archive had before a round.
 #[derive(Clone, Copy)]
@@ -97,8 +95,11 @@ pub(super) fn add_log(round: &mut Round, past: Past<'_>, name: String, log: Chan
 }
 
 /// Whether this is a queue whose consumers have all reached `offset`, and have missed no record
-/// since the `earlier` round.
+/// since the `earlier` round. Nobody needs a schedule's history either: the round has the rows that still wait.
 fn is_acknowledged(delta: &LogDelta, earlier: Option<&Log>, offset: u64) -> bool {
+    if delta.info().is_some_and(|info| info.schedule_target().is_some()) {
+        return true;
+    }
     let retention = delta.info().and_then(|info| info.retention.as_ref());
     if !retention.is_some_and(|retention| retention.trim_acknowledged) {
         return false;
@@ -107,7 +108,7 @@ fn is_acknowledged(delta: &LogDelta, earlier: Option<&Log>, offset: u64) -> bool
     if let Some(earlier) = earlier {
         forks::carry_over(&mut whole, earlier, true);
     }
-    whole.cursors.retain(|cursor| !cursor.name.starts_with(PROGRESS_PREFIX));
+    whole.cursors.retain(|cursor| !cursor.name.starts_with(PROGRESS_CURSOR_PREFIX));
     let is_done = |cursor: &CursorState| {
         let before = earlier.and_then(|log| log.cursors.get(&cursor.name));
         cursor.offset >= offset

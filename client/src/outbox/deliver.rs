@@ -7,6 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
+use quorate_proto::reserved::PROGRESS_CURSOR_PREFIX;
 
 use super::{
     Shared,
@@ -118,7 +119,7 @@ impl Deliverer {
             if self.shared.settings.is_planted("outbox_relies_on_producer") {
                 return self.step_without_cursor(id).await;
             }
-            let cursor = format!("_progress.{id:032x}");
+            let cursor = format!("{PROGRESS_CURSOR_PREFIX}{id:032x}");
             let claimed = self.take_claim(&cursor).await?;
             let (Some(claim), incarnation) = (claimed.claim, claimed.incarnation) else {
                 return Err(Error::of(

@@ -2,24 +2,18 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use futures::future::{BoxFuture, try_join_all};
-use quorate_proto::{patterns, v1 as wire};
+use futures::future::try_join_all;
+use quorate_proto::patterns;
 
 use super::{CHECK_MOVE, Sites, choose, stays};
 use crate::{
-    call::{Call, rpc},
-    client::Client,
-    consistency::Consistency,
-    errors::Result,
+    call::Call, client::Client, consistency::Consistency, errors::Result, listing::ListRequest,
     runtime,
 };
 
-/// The size of a page unless the request asks for less.
-const MAX_PAGE: usize = 1000;
-
-/// One page of logs, from one site or several.
-pub(crate) struct Page {
-    pub(crate) answer: wire::ListLogsResponse,
+/// One page, from one site or several.
+pub(crate) struct Page<A> {
+    pub(crate) answer: A,
     /// Only with `allow_partial`: the first site is down, and may have logs that no link covers.
     pub(crate) lacks_first_site: bool,
 }
@@ -32,59 +26,41 @@ struct Plan {
 }
 
 impl Client {
-    /// One page of logs. Its token is the last name, and so is valid at every site.
-    pub(crate) fn list_page<'a>(
-        &'a self,
-        request: &'a wire::ListLogsRequest,
-        consistency: &'a Consistency,
-    ) -> BoxFuture<'a, Result<Page>> {
-        Box::pin(async move {
-            let Some(sites) = self.shared.sites.get().filter(|_| self.pinned().is_none()) else {
-                let answer = page_of(self.clone(), request, consistency).await?;
-                return Ok(Page { answer, lacks_first_site: false });
-            };
-            let began = runtime::now();
-            self.await_sites().await;
-            loop {
-                let asked = plan(sites, request)?;
-                let left = self.timeout().saturating_sub(began.elapsed());
-                let mut calls = Vec::new();
-                for site in &asked.sites {
-                    let client = self.only_at(sites.all[*site].clone()).with_timeout(left);
-                    calls.push(page_of(client, request, consistency));
-                }
-                let mut calls = std::pin::pin!(try_join_all(calls));
-                loop {
-                    let pages = runtime::timeout(CHECK_MOVE, calls.as_mut()).await;
-                    let merged =
-                        pages.map(|pages| merge(sites, &asked.sites, pages?, request.page_size));
-                    // A site has gone down, or has taken over some logs.
-                    if plan(sites, request)? != asked {
-                        break;
-                    }
-                    if let Some(merged) = merged {
-                        return Ok(Page {
-                            answer: merged?,
-                            lacks_first_site: asked.lacks_first_site,
-                        });
-                    }
-                    sites.doubt();
-                }
+    /// One page of logs or of cursors. The future is large, so callers box it.
+    pub(crate) async fn page_of_sites<R: ListRequest>(
+        &self,
+        request: &R,
+        consistency: &Consistency,
+    ) -> Result<Page<R::Answer>> {
+        let Some(sites) = self.shared.sites.get().filter(|_| self.pinned().is_none()) else {
+            let answer = self.most_complete_page(request, consistency).await?;
+            return Ok(Page { answer, lacks_first_site: false });
+        };
+        let began = runtime::now();
+        self.await_sites().await;
+        loop {
+            let asked = plan(sites, request)?;
+            let left = self.timeout().saturating_sub(began.elapsed());
+            let mut calls = Vec::new();
+            for site in &asked.sites {
+                let client = self.only_at(sites.all[*site].clone()).with_timeout(left);
+                calls.push(async move { client.most_complete_page(request, consistency).await });
             }
-        })
+            let mut calls = std::pin::pin!(try_join_all(calls));
+            loop {
+                let pages = runtime::timeout(CHECK_MOVE, calls.as_mut()).await;
+                let merged = pages.map(|pages| merge(sites, &asked.sites, pages?, request));
+                // A site has gone down, or has taken over some logs.
+                if plan(sites, request)? != asked {
+                    break;
+                }
+                if let Some(merged) = merged {
+                    return Ok(Page { answer: merged?, lacks_first_site: asked.lacks_first_site });
+                }
+                sites.doubt();
+            }
+        }
     }
-}
-
-async fn page_of(
-    site: Client,
-    request: &wire::ListLogsRequest,
-    consistency: &Consistency,
-) -> Result<wire::ListLogsResponse> {
-    if request.allow_partial {
-        return site.most_complete_page(request, consistency).await;
-    }
-    let call = Call::read("ListLogs", &request.prefix, consistency);
-    Ok(site.call(call, rpc!(list_logs, request)).await?.0)
 }
 
 fn site_of(sites: &Arc<Sites>, log: &str) -> Result<usize> {
@@ -95,8 +71,8 @@ fn site_of(sites: &Arc<Sites>, log: &str) -> Result<usize> {
 
 /// The first site has the logs outside the links. While it is down, only a partial listing leaves
 /// them out.
-fn plan(sites: &Arc<Sites>, request: &wire::ListLogsRequest) -> Result<Plan> {
-    let prefix = request.prefix.as_str();
+fn plan(sites: &Arc<Sites>, request: &impl ListRequest) -> Result<Plan> {
+    let prefix = request.prefix();
     let mut asked = BTreeSet::new();
     let mut is_all_linked = false;
     for pattern in sites.patterns() {
@@ -113,38 +89,27 @@ fn plan(sites: &Arc<Sites>, request: &wire::ListLogsRequest) -> Result<Plan> {
         asked.insert(first);
     }
     let lacks_first_site = !is_all_linked && !prefix.starts_with('_') && !asked.contains(&0);
-    if lacks_first_site && !request.allow_partial {
+    if lacks_first_site && !request.allows_partial() {
         asked.insert(0);
     }
-    Ok(Plan { sites: asked, lacks_first_site: lacks_first_site && request.allow_partial })
+    Ok(Plan { sites: asked, lacks_first_site: lacks_first_site && request.allows_partial() })
 }
 
-fn merge(
+fn merge<R: ListRequest>(
     sites: &Arc<Sites>,
     asked: &BTreeSet<usize>,
-    pages: Vec<wire::ListLogsResponse>,
-    page_size: u32,
-) -> Result<wire::ListLogsResponse> {
-    // Past the end of the shortest page, that site's logs are unknown.
-    let end = pages.iter().map(|page| page.next_page.clone()).filter(|end| !end.is_empty()).min();
-    let mut merged = wire::ListLogsResponse::default();
-    for (site, page) in asked.iter().zip(pages) {
-        for log in page.logs {
-            if end.as_ref().is_none_or(|end| log.name <= *end)
-                && site_of(sites, &log.name)? == *site
-            {
-                merged.logs.push(log);
+    mut pages: Vec<R::Answer>,
+    request: &R,
+) -> Result<R::Answer> {
+    let mut failure = None;
+    for (site, page) in asked.iter().zip(&mut pages) {
+        R::retain(page, &mut |log| match site_of(sites, log) {
+            Ok(writer) => writer == *site,
+            Err(error) => {
+                failure = Some(error);
+                false
             }
-        }
-        merged.headers.extend(page.headers);
-        merged.missing_groups.extend(page.missing_groups);
+        });
     }
-    merged.logs.sort_by(|a, b| a.name.cmp(&b.name));
-    merged.next_page = end.unwrap_or_default();
-    let limit = if page_size == 0 { MAX_PAGE } else { MAX_PAGE.min(page_size as usize) };
-    if merged.logs.len() > limit {
-        merged.logs.truncate(limit);
-        merged.next_page.clone_from(&merged.logs[limit - 1].name);
-    }
-    Ok(merged)
+    failure.map_or_else(|| Ok(request.merge(pages)), Err)
 }

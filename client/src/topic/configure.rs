@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::{
-    Pending, Topic, TopicError, Topics, cleanup,
+    Difference, Pending, Topic, TopicError, Topics, cleanup,
     definition::stored_settings,
     limits::{self, Limits},
     logs,
@@ -79,24 +79,57 @@ impl Topics {
     /// partition is left out, and [`Topic::applying`] then stays set.
     ///
     /// # Errors
-    /// [`TopicError::Unknown`] or [`TopicError::InvalidSetting`], which change nothing. After any
-    /// other error, repeat the call.
+    /// [`TopicError::Unknown`] or [`TopicError::InvalidSetting`], which change nothing. The latter
+    /// is also the answer if the change would give all partitions a retention that it doesn't name,
+    /// and in which they [differ](Self::differences). After any other error, repeat the call.
     pub fn configure<'a>(&'a self, name: &'a str, change: &'a Change) -> Pending<'a, ()> {
         Box::pin(async move {
             loop {
-                let changed = change.applied_to(&logs::find(&self.client, name).await?)?;
+                let topic = logs::find(&self.client, name).await?;
+                let changed = change.applied_to(&topic)?;
                 if changed.applying {
                     self.check(Action::Configure, name, changed.partitions - 1).await?;
+                    if let Some(difference) = self.unnamed_difference(&topic, change).await {
+                        // Another change may have begun since the topic was read.
+                        if logs::find(&self.client, name).await?.log.attributes
+                            != topic.log.attributes
+                        {
+                            continue;
+                        }
+                        return Err(spreads(name, &difference));
+                    }
                 }
                 if self.dry_run {
                     return Ok(self.check(Action::Configure, name, 0).await?);
                 }
                 if let Some(stored) = logs::store(&self.client, &changed).await? {
-                    return if changed.applying { apply(self, stored).await } else { Ok(()) };
+                    if changed.applying {
+                        apply(self, stored).await?;
+                    }
+                    self.save_settings(&changed).await;
+                    return Ok(());
                 }
             }
         })
     }
+
+    /// A retention of partition 0 that the change would give to other partitions without naming it.
+    async fn unnamed_difference(&self, topic: &Topic, change: &Change) -> Option<Difference> {
+        // During an interrupted change, the partitions differ for that reason.
+        if change.replaces || topic.applying || topic.partitions == 1 {
+            return None;
+        }
+        let is_named = |setting| change.edits.iter().any(|edit| edit.name == setting);
+        self.differences(topic).await.into_iter().find(|difference| !is_named(difference.setting))
+    }
+}
+
+fn spreads(name: &str, difference: &Difference) -> TopicError {
+    invalid(format!(
+        "in the topic {name:?}, {difference}. This change gives all partitions the same retention, so \
+         set {} in it too (-1 is no limit); nothing was changed",
+        difference.setting
+    ))
 }
 
 /// Gives all logs the limits of the stored settings. If another request changes those meanwhile, the writes of the two

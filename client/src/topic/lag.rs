@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::BoxFuture;
+use quorate_proto::{reserved::is_consumer, topics::Mark};
 
 use super::{Partition, TopicError, Topics, Unanswered, logs};
-use crate::{CursorInfo, KAFKA_CURSOR_PREFIX};
+use crate::{CursorInfo, CursorQuery, Error, KAFKA_CURSOR_PREFIX, ListedCursor, LogInfo};
 
-/// The cursors in which archives and writers keep their progress are no consumers.
-const INTERNAL_CURSORS: [&str; 2] = ["_archive.", "_progress."];
+/// The most Raft groups that a cluster can have.
+const MAX_GROUPS: u32 = 1024;
 
 /// The result of [`Topics::lag`].
 #[derive(Clone, Debug)]
@@ -77,11 +78,15 @@ impl Cursors {
     }
 }
 
+/// The cursors of each log that a listing has covered completely, unless it has none.
+type Listed = BTreeMap<String, Vec<ListedCursor>>;
+
 impl Topics {
     /// Returns the lag of each consumer group on the result of [`Self::partitions`].
     pub fn lag<'a>(&'a self, partitions: &'a [Partition]) -> BoxFuture<'a, Lag> {
         Box::pin(async move {
-            let read = |position: u32| self.cursors_of(&partitions[position as usize]);
+            let listed = self.list_cursors(partitions).await;
+            let read = |position: u32| self.cursors_of(&partitions[position as usize], &listed);
             let answers = logs::read_each(partitions.len() as u32, read).await;
             let mut known = Vec::new();
             let mut unknown = Vec::new();
@@ -101,12 +106,41 @@ impl Topics {
         })
     }
 
-    async fn cursors_of(&self, partition: &Partition) -> Result<Cursors, TopicError> {
+    async fn list_cursors(&self, partitions: &[Partition]) -> Result<Listed, Error> {
+        let logs: Vec<&LogInfo> = partitions.iter().flat_map(|partition| &partition.log).collect();
+        let mut listed = Listed::new();
+        let Some(first) = logs.first() else { return Ok(listed) };
+        let topic = Mark::of(first).map_or(first.name.as_str(), |mark| mark.topic);
+        // An outage of any other group must not delay the answer.
+        let needed: BTreeSet<u32> = logs.iter().map(|log| log.group).collect();
+        let others = (0..MAX_GROUPS).filter(|group| !needed.contains(group));
+        let query = CursorQuery::default().topic(topic).skip_groups(others.collect());
+        let mut page = self.client.list_cursors(&query, None).await?;
+        loop {
+            for cursor in page.cursors {
+                listed.entry(cursor.log.clone()).or_default().push(cursor);
+            }
+            let Some(next) = page.next_page else { break };
+            page = self.client.list_cursors(&query, Some(&next)).await?;
+        }
+        for log in logs.iter().filter(|log| page.missing_groups.contains(&log.group)) {
+            listed.remove(&log.name);
+        }
+        Ok(listed)
+    }
+
+    async fn cursors_of(
+        &self,
+        partition: &Partition,
+        listed: &Result<Listed, Error>,
+    ) -> Result<Cursors, TopicError> {
         let log = partition.log.as_ref().map_err(Clone::clone)?;
-        let mut cursors = self.client.cursors(&log.name).await?;
-        cursors.retain(|cursor| {
-            !INTERNAL_CURSORS.iter().any(|prefix| cursor.name.starts_with(prefix))
-        });
+        let mut cursors = match listed.as_ref().map_err(Clone::clone)?.get(&log.name) {
+            Some(found) => found.iter().filter_map(|listed| listed.cursor.clone()).collect(),
+            // A listing doesn't say whether a log has no cursors, is gone, or is closed to the caller.
+            None => self.client.single_logs().cursors(&log.name).await?,
+        };
+        cursors.retain(|cursor| is_consumer(&cursor.name));
         Ok(Cursors {
             index: partition.index,
             records: log.next_offset - log.start_offset,

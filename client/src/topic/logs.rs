@@ -10,7 +10,7 @@ use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 use super::{
     Topic, TopicError, cleanup,
     definition::{mark, partition_of},
-    log_name,
+    log_name, saved,
 };
 use crate::{Attributes, Client, Consistency, Error, ErrorKind, LogInfo, attributes_of};
 
@@ -153,9 +153,10 @@ pub(super) async fn create_partition(
     index: u32,
 ) -> Result<LogInfo, TopicError> {
     let name = log_name(topic.name(), index);
-    let mark = mark(topic.id.expect("a topic with several partitions has an id"));
+    let mut attributes = mark(topic.id.expect("a topic with several partitions has an id"));
+    attributes.extend(saved::for_new(topic, index));
     loop {
-        let log = create(client, topic, &name, &mark).await?;
+        let log = create(client, topic, &name, &attributes).await?;
         if topic.owns(&log) {
             return Ok(log);
         }

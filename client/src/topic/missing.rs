@@ -14,9 +14,9 @@ use uuid::Uuid;
 
 use super::{
     Partition, Pending, Topic, TopicError, Topics, check_index, definition::partition_of, log_name,
-    logs, permission::Action,
+    logs, permission::Action, saved,
 };
-use crate::{LogInfo, attributes_of};
+use crate::{LogInfo, attributes, attributes_of};
 
 /// How long the search for the remains of a topic may delay the answer that there is no topic.
 const REMAINS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -156,7 +156,8 @@ impl Topics {
     /// Replaces a lost partition with an empty one, whose offsets begin at 0.
     ///
     /// Partition 0 holds the topic's definition. If it is lost, the topic ends with its last
-    /// remaining partition and gets that log's limits. All other settings get their defaults.
+    /// remaining partition and gets that log's limits. The other settings come from a copy that
+    /// the partitions 1 to 4 keep. If none of them has one, those settings get their defaults.
     ///
     /// # Errors
     /// [`TopicError::Exists`] if the partition is not lost, or [`TopicError::Unknown`].
@@ -196,7 +197,12 @@ impl Topics {
             return Ok(self.check(Action::Create, name, 0).await?);
         }
         let first = logs::create(&self.client, &topic, name, &topic.attributes()).await?;
-        if Topic::of(first)?.id == topic.id { Ok(()) } else { Err(not_lost(name, 0)) }
+        if Topic::of(first)?.id != topic.id {
+            return Err(not_lost(name, 0));
+        }
+        // The versions of the new log's attributes begin again, and the copies are ordered by them.
+        self.save_settings(&topic).await;
+        Ok(())
     }
 }
 
@@ -208,10 +214,11 @@ fn not_lost(name: &str, index: u32) -> TopicError {
 fn from_remains(name: &str, logs: &[LogInfo]) -> Option<Result<Topic, TopicError>> {
     let marked = || logs.iter().filter(|log| partition_of(name, log).is_some());
     let id = partition_of(name, marked().max_by_key(|log| log.created_ms)?);
-    let own = marked().filter(|log| partition_of(name, log) == id);
-    let last = own.max_by_key(|log| Mark::of(log).map(|mark| mark.index))?;
+    let own = || marked().filter(|log| partition_of(name, log) == id);
+    let last = own().max_by_key(|log| Mark::of(log).map(|mark| mark.index))?;
     let partitions = Mark::of(last)?.index + 1;
-    let first = LogInfo { name: name.to_owned(), attributes: None, ..last.clone() };
+    let attributes = attributes::to_wire(&saved::newest(own()));
+    let first = LogInfo { name: name.to_owned(), attributes, ..last.clone() };
     Some(Topic::of(first).map(|plain| Topic { id, partitions, created: partitions, ..plain }))
 }
 

@@ -186,6 +186,16 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "describe_cursors"))
     }
 
+    /// `LogService.ListCursors`.
+    async fn list_cursors(
+        &self,
+        to: &Endpoint,
+        request: wire::ListCursorsRequest,
+        timeout: Duration,
+    ) -> Result<wire::ListCursorsResponse> {
+        Err(unsupported(to, "list_cursors"))
+    }
+
     /// `LogService.SetCursor`.
     async fn set_cursor(
         &self,
@@ -698,6 +708,7 @@ macro_rules! unary_rpcs {
             claim(log_service, wire::ClaimRequest) -> wire::ClaimResponse, write: true, small: Claim;
             acknowledge(log_service, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, write: true, small: Acknowledge;
             describe_cursors(log_service, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, write: false, small: DescribeCursors;
+            list_cursors(log_service, wire::ListCursorsRequest) -> wire::ListCursorsResponse, write: false;
             set_cursor(log_service, wire::SetCursorRequest) -> wire::SetCursorResponse, write: true;
             assign_partition(log_service, wire::AssignPartitionRequest) -> wire::AssignPartitionResponse, write: false;
             commit_cursor(log_service, wire::CommitCursorRequest) -> wire::CommitCursorResponse, write: true, small: CommitCursor;

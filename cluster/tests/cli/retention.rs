@@ -100,8 +100,10 @@ fn a_full_queue_accepts_work_again_once_all_cursors_have_acknowledged() {
     assert!(text(&tail.stderr).contains("offsets 0 to 1 were trimmed"), "{tail:?}");
 
     // The advised command keeps the other settings, so the full queue refuses instead of trimming.
-    let raise = command_in(&full, "quorate log retention", " N (or").replace(" LOG ", " l ");
-    cluster.paste_ok(&format!("{raise} 4 --trim-acknowledged"));
+    let raise = command_in(&full, "quorate log retention", " (or");
+    assert!(!full.contains("--trim-acknowledged"), "{full}");
+    cluster.paste_ok(command_in(&full, "quorate cursor list", " shows"));
+    cluster.paste_ok(&raise.replace(" N ", " 4 "));
     assert!(cluster.quorate_with(&["append", "l"], b"f\n").status.success());
     assert!(!cluster.quorate_with(&["append", "l"], b"g\n").status.success());
     assert_eq!(cluster.ok(&["read", "l"]), "c\nd\ne\nf\n");

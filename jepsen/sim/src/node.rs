@@ -178,6 +178,7 @@ impl Node {
             past_members,
             joining: None,
             monitor: None,
+            topic_walks: Default::default(),
             facts: NodeFacts {
                 node_uuid: uuid_of(id),
                 client_address,

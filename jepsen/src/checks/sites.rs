@@ -6,6 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use quorate_client::{Client, Consistency, ErrorKind, LogInfo};
 use quorate_jepsen_core::op::ReplicaLog;
+use quorate_proto::reserved::ARCHIVE_CURSOR_PREFIX;
 
 use crate::{
     finding::Finding,
@@ -136,7 +137,7 @@ pub async fn equal_replicas(sites: &[Arc<Cluster>], logs: &[String]) -> Result<V
 async fn equal_cursors(sites: &[Client], source: usize, log: &str) -> Result<()> {
     let mut cursors = sites[source].cursors(log).await?;
     // The hold of an archiver belongs to the archive of one site, so no link copies it.
-    cursors.retain(|cursor| !cursor.name.starts_with("_archive."));
+    cursors.retain(|cursor| !cursor.name.starts_with(ARCHIVE_CURSOR_PREFIX));
     for cursor in cursors {
         for copy in try_join_all(sites.iter().map(|site| site.cursor(log, &cursor.name))).await? {
             ensure!(

@@ -57,6 +57,8 @@ pub struct Admin {
     pub joining: Option<Arc<Joining>>,
     /// Alarms and recent activity; `None`: not monitored.
     pub monitor: Option<Arc<Monitor>>,
+    /// What the status page shows of topics.
+    pub topic_walks: super::topic_shares::TopicWalks,
     /// Fixed facts.
     pub facts: NodeFacts,
 }

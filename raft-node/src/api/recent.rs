@@ -5,17 +5,12 @@ use std::collections::BTreeMap;
 
 use quorate_proto::{
     admin::v1::{self as wire, RecentResponse},
+    reserved::BROKERS_LOG,
     v1::LogInfo,
 };
 use quorate_state_machine::{read::CursorDescription, types::LogName};
 
-use super::{
-    access::Caller,
-    admin::Admin,
-    errors::ApiError,
-    logs,
-    topic_shares::{GATEWAYS_LOG, Shares, gateways},
-};
+use super::{access::Caller, admin::Admin, errors::ApiError, kafka_gateways::gateways, logs};
 use crate::{
     advice,
     alarms::{alarm::Alarm, leaders::LeaderChange},
@@ -72,35 +67,28 @@ fn leader_change(change: LeaderChange) -> wire::LeaderChange {
     }
 }
 
-/// A log with its attributes, and its first cursors.
+/// A log and its first cursors.
 struct Examined {
     log: LogInfo,
     cursors: Vec<CursorDescription>,
-    /// It may have more cursors.
-    is_truncated: bool,
 }
 
-/// The logs share `spare_cursors` for those after their first [`CURSORS`].
-fn logs_of(group: &Group, mut spare_cursors: usize) -> Result<Vec<Examined>, ApiError> {
+fn logs_of(group: &Group) -> Result<Vec<Examined>, ApiError> {
     let view = group.view()?;
     let listed = view.list("", None, LOGS)?;
-    let changed =
-        group.recent().changed_lately(LOGS).into_iter().filter(|log| view.owns(&log.name));
-    let gateways = view.list(GATEWAYS_LOG, None, 1)?;
+    let mut changed = Vec::new();
+    for log in group.recent().changed_lately(LOGS) {
+        // It may be newer than the view, or deleted.
+        changed.extend(view.log(&log.name)?);
+    }
+    let gateways = view.list(BROKERS_LOG, None, 1)?;
     let logs = listed.into_iter().chain(changed).chain(gateways);
     let logs: BTreeMap<_, _> = logs.map(|log| (log.incarnation, log)).collect();
     let mut examined = Vec::new();
-    for mut log in logs.into_values() {
-        if log.attributes_version > 0 {
-            // A log that has changed lately may be newer than the view, or deleted.
-            let Some(stored) = view.log(&log.name)? else { continue };
-            log = view.with_attributes(stored)?;
-        }
-        let limit = CURSORS + spare_cursors;
+    for log in logs.into_values() {
+        let limit = if log.name.as_str() == BROKERS_LOG { MEASURED_CURSORS } else { CURSORS };
         let cursors = view.cursors(&log, None, limit)?;
-        let is_truncated = cursors.len() == limit;
-        spare_cursors -= cursors.len().saturating_sub(CURSORS);
-        examined.push(Examined { log: logs::info(group.id, &log), cursors, is_truncated });
+        examined.push(Examined { log: logs::info(group.id, &log), cursors });
     }
     Ok(examined)
 }
@@ -126,26 +114,23 @@ impl Admin {
         led.retain(|group| group.role() == Role::Leader);
         let limit = MEASURED_CURSORS / led.len().max(1);
         let (mut activity, mut cursors) = (Vec::new(), Vec::new());
-        let mut topics = Vec::new();
+        let may_see = |log: &str| self.context.access.may_see(&self.context, caller, log);
+        let topics = runtime::in_place(|| self.topic_walks.shares(&led, may_see))?;
         let mut kafka_gateways = Vec::new();
         for group in led {
             cursors.push(self.group_cursors(caller, group.clone(), limit).await?);
             let idle_ms = self.context.access.wall_ms().saturating_sub(group.view()?.log_time().0);
-            let mut shares = Shares::new(limit);
-            let examined = runtime::blocking(move || logs_of(&group, limit)).await?;
-            for Examined { log, cursors, is_truncated } in examined {
-                if !self.context.access.may_see(&self.context, caller, &log.name)? {
+            for Examined { log, cursors } in runtime::blocking(move || logs_of(&group)).await? {
+                if !may_see(&log.name)? {
                     continue;
                 }
-                shares.add(&log, &cursors, is_truncated);
-                if log.name == GATEWAYS_LOG {
+                if log.name == BROKERS_LOG {
                     kafka_gateways.extend(gateways(&cursors, idle_ms));
                 }
                 let log = Some(LogInfo { attributes: None, ..log });
                 let cursors = cursors.len().min(CURSORS) as u32;
                 activity.push(wire::LogActivity { log, cursors });
             }
-            topics.extend(shares.finish());
         }
         Ok(RecentResponse {
             until_ms: history.until_ms,

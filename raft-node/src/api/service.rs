@@ -16,7 +16,7 @@ use super::{
     access::{Credentials, Need, Needs, needs},
     append, append_stream, assignments, attributes,
     context::{Context, Deadline, open, open_stream, unary},
-    cursors, forward, logs, metadata, read,
+    cursor_list, cursors, forward, logs, metadata, read,
     relay::reads as relay,
     retention, tables,
 };
@@ -119,6 +119,16 @@ impl LogService for Logs {
         let (_, request, deadline) = open(&self.context, request).await?;
         let answer = cursors::describe(&self.context, request, deadline).await?;
         let metadata = metadata::of(answer.header.as_slice());
+        Ok(with_metadata(answer, metadata))
+    }
+
+    async fn list_cursors(
+        &self,
+        request: Request<wire::ListCursorsRequest>,
+    ) -> Result<Response<wire::ListCursorsResponse>, Status> {
+        let (caller, request, deadline) = open(&self.context, request).await?;
+        let answer = cursor_list::list(&self.context, &caller, request, deadline).await?;
+        let metadata = metadata::of(&answer.headers);
         Ok(with_metadata(answer, metadata))
     }
 
@@ -329,6 +339,15 @@ impl Needs for wire::DescribeLogRequest {
 
 /// The answer leaves out the logs that the caller may not view.
 impl Needs for wire::ListLogsRequest {
+    fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
+
+    fn only_reads(&self) -> bool {
+        true
+    }
+}
+
+/// The answer leaves out the logs that the caller may not view.
+impl Needs for wire::ListCursorsRequest {
     fn needs<'a>(&'a self, _: &mut Vec<Need<'a>>) {}
 
     fn only_reads(&self) -> bool {

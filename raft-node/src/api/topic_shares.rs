@@ -1,117 +1,221 @@
-//! What one group holds of each topic, and the Kafka gateways. The status page adds up the shares.
+//! What one group holds of each topic. The status page adds up the shares.
+//!
+//! A group can have more logs than one call may read. So each call continues a walk through all of them, and reports
+//! every partition as the walk last saw it.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::Bound, time::Duration};
 
+use parking_lot::Mutex;
 use quorate_proto::{
-    admin::v1::{ConsumerShare, KafkaGateway, TopicShare},
-    services::KEPT_FOR,
+    admin::v1::{ConsumerShare, TopicShare},
+    reserved::is_consumer,
     topics::{self, Mark},
     v1::LogInfo,
 };
-use quorate_state_machine::{cursor::is_consumer, read::CursorDescription};
-use serde::Deserialize;
+use quorate_state_machine::{
+    read::CursorDescription,
+    types::{GroupId, LogName},
+};
 
-/// A Kafka gateway holds a claim on the cursor of this log that is named after its id. The cursor's
-/// state is its address.
-pub(super) const GATEWAYS_LOG: &str = "_kafka/brokers";
+use super::{errors::ApiError, logs};
+use crate::{
+    raft::group::Group,
+    runtime::{self, Instant},
+};
 
-/// What a node reads of the state of a gateway's second cursor, `options-ID`.
-#[derive(Deserialize)]
-struct Published {
-    /// The gateway was shut down on purpose.
-    #[serde(default)]
-    stopped: bool,
+/// The logs that one call reads, the cursors after which it stops, and the topics and consumers in its answer. The
+/// groups that a node leads share each of these evenly.
+const PER_CALL: usize = 10_000;
+
+/// Each group may have this many of each, however many groups there are.
+const PER_GROUP: usize = 1000;
+
+/// A group's walk remembers this many times the cursors that one call reads.
+const REMEMBERED_CALLS: usize = 20;
+
+/// After a pause this long, a walk begins again, because its figures are too old to show.
+const MAX_PAUSE: Duration = Duration::from_secs(60);
+
+/// The walks through the groups that a node leads.
+#[derive(Default)]
+pub struct TopicWalks(Mutex<BTreeMap<GroupId, Walk>>);
+
+struct Walk {
+    /// The share of each single partition.
+    partitions: BTreeMap<LogName, TopicShare>,
+    /// The last log that was read. `None`: the next call begins with the first.
+    after: Option<LogName>,
+    continued: Instant,
 }
 
-/// The gateways in the `cursors` of [`GATEWAYS_LOG`], except those that were shut down on purpose, or have been down for
-/// long. The live gateways delete the cursors of those, but none may be left to do that.
-///
-/// `idle_ms` is the time since the group's last entry. Only entries advance the clock of leases, and
-/// none may follow the last gateway's exit.
-pub(super) fn gateways(cursors: &[CursorDescription], idle_ms: u64) -> Vec<KafkaGateway> {
-    // A lease that another gateway has ended has no time, but it was over before that gateway's.
-    let last_lease_end = cursors.iter().filter_map(lease_end).max();
-    let is_recent = |found: &&CursorDescription| {
-        let end = lease_end(found).or(last_lease_end);
-        let now = found.now.saturating_add(idle_ms);
-        end.is_some_and(|end| now.saturating_sub(end) < KEPT_FOR.as_millis() as u64)
+impl TopicWalks {
+    /// The shares of these groups, from the partitions that the caller may see. It reads the disk.
+    pub(super) fn shares(
+        &self,
+        led: &[Group],
+        may_see: impl Fn(&str) -> Result<bool, ApiError>,
+    ) -> Result<Vec<TopicShare>, ApiError> {
+        let limit = PER_GROUP.max(PER_CALL / led.len().max(1));
+        let mut walks = self.0.lock();
+        walks.retain(|id, walk| {
+            walk.continued.elapsed() < MAX_PAUSE && led.iter().any(|group| group.id == *id)
+        });
+        let mut all = Vec::new();
+        for group in led {
+            let new =
+                || Walk { partitions: BTreeMap::new(), after: None, continued: runtime::now() };
+            let walk = walks.entry(group.id).or_insert_with(new);
+            walk.advance(group, limit)?;
+            let mut shares = Shares { topics: BTreeMap::new(), limit, consumers: 0 };
+            for (log, partition) in &walk.partitions {
+                if may_see(log.as_str())? {
+                    shares.add(partition);
+                }
+            }
+            all.extend(shares.topics.into_values());
+        }
+        Ok(all)
+    }
+}
+
+impl Walk {
+    /// Reads the next `limit` logs, or fewer if those have `limit` cursors.
+    fn advance(&mut self, group: &Group, limit: usize) -> Result<(), ApiError> {
+        let view = group.view()?;
+        let listed = view.list("", self.after.as_ref().map(LogName::as_str), limit)?;
+        let mut end = listed.last().filter(|_| listed.len() == limit).map(|log| log.name.clone());
+        let mut found = Vec::new();
+        let mut measured = 0;
+        for log in listed.into_iter().filter(|log| log.attributes_version > 0) {
+            let log = view.with_attributes(log)?;
+            let Some(mut share) = share_of(&logs::info(group.id, &log)) else { continue };
+            let cursors = view.cursors(&log, None, limit)?;
+            share.truncated = cursors.len() == limit;
+            share.consumers = consumers(share.records, &cursors);
+            found.push((log.name.clone(), share));
+            measured += cursors.len();
+            if measured >= limit {
+                end = Some(log.name);
+                break;
+            }
+        }
+        self.replace(end, found, limit * REMEMBERED_CALLS);
+        self.continued = runtime::now();
+        Ok(())
+    }
+
+    /// Replaces the partitions after the last log that was read, up to `end`.
+    fn replace(
+        &mut self,
+        end: Option<LogName>,
+        found: Vec<(LogName, TopicShare)>,
+        max_consumers: usize,
+    ) {
+        let from = self.after.take().map_or(Bound::Unbounded, Bound::Excluded);
+        let to = end.clone().map_or(Bound::Unbounded, Bound::Included);
+        let outdated: Vec<LogName> =
+            self.partitions.range((from, to)).map(|(log, _)| log.clone()).collect();
+        for log in &outdated {
+            self.partitions.remove(log);
+        }
+        let mut remembered: usize =
+            self.partitions.values().map(|share| share.consumers.len()).sum();
+        for (log, mut share) in found {
+            if remembered + share.consumers.len() > max_consumers {
+                share.consumers = Vec::new();
+                share.truncated = true;
+            }
+            remembered += share.consumers.len();
+            self.partitions.insert(log, share);
+        }
+        self.after = end;
+    }
+}
+
+/// The share of one log without its consumers, if it is a partition.
+fn share_of(log: &LogInfo) -> Option<TopicShare> {
+    let first = || {
+        let id = topics::attribute(log, topics::ID)?;
+        Some(Mark { topic: &log.name, index: 0, id })
     };
-    let all = cursors.iter().filter(is_recent).filter_map(|found| gateway(found, idle_ms));
-    all.filter(|gateway| gateway.up || !was_stopped(gateway, cursors)).collect()
-}
-
-fn lease_end(found: &CursorDescription) -> Option<u64> {
-    found.cursor.claims.iter().map(|claim| claim.expires_ms).max()
-}
-
-fn was_stopped(gateway: &KafkaGateway, cursors: &[CursorDescription]) -> bool {
-    let name = format!("options-{}", gateway.id);
-    let Some(found) = cursors.iter().find(|found| found.name.as_str() == name) else {
-        return false;
-    };
-    serde_json::from_slice::<Published>(&found.cursor.state).is_ok_and(|state| state.stopped)
-}
-
-fn gateway(found: &CursorDescription, idle_ms: u64) -> Option<KafkaGateway> {
-    let now = found.now.saturating_add(idle_ms);
-    Some(KafkaGateway {
-        id: found.name.as_str().parse().ok()?,
-        address: str::from_utf8(&found.cursor.state).ok()?.to_owned(),
-        up: found.cursor.claims.iter().any(|claim| claim.expires_ms > now),
+    let Mark { topic, index, id } = Mark::of(log).or_else(first)?;
+    Some(TopicShare {
+        name: topic.to_owned(),
+        id: id.to_owned(),
+        group: log.group,
+        partitions: topics::partition_count(log).filter(|_| index == 0),
+        logs: 1,
+        records: log.next_offset - log.start_offset,
+        bytes: log.stored_bytes + log.row_bytes(),
+        ..TopicShare::default()
     })
 }
 
-/// The shares of one group.
-pub(super) struct Shares {
-    /// By the topic's name and id.
-    topics: BTreeMap<(String, String), TopicShare>,
-    /// How many more consumers fit into the answer.
-    consumers_left: usize,
+fn consumers(records: u64, cursors: &[CursorDescription]) -> Vec<ConsumerShare> {
+    let consumer = |found: &CursorDescription| ConsumerShare {
+        cursor: found.name.as_str().to_owned(),
+        done_records: records.saturating_sub(found.records),
+    };
+    cursors.iter().filter(|found| is_consumer(found.name.as_str())).map(consumer).collect()
 }
 
-impl Shares {
-    pub fn new(max_consumers: usize) -> Self {
-        Self { topics: BTreeMap::new(), consumers_left: max_consumers }
-    }
+/// The sums of one group.
+struct Shares<'a> {
+    /// By the topic's name and id.
+    topics: BTreeMap<(&'a str, &'a str), TopicShare>,
+    /// The most topics, and the most consumers, that fit into the answer.
+    limit: usize,
+    consumers: usize,
+}
 
-    /// Counts a log, if it is a partition. `truncated`: it may have more cursors than these.
-    pub fn add(&mut self, log: &LogInfo, cursors: &[CursorDescription], truncated: bool) {
-        let first = || {
-            let id = topics::attribute(log, topics::ID)?;
-            Some(Mark { topic: &log.name, index: 0, id })
-        };
-        let Some(Mark { topic, index, id }) = Mark::of(log).or_else(first) else { return };
-        let new = || TopicShare {
-            name: topic.to_owned(),
-            id: id.to_owned(),
-            group: log.group,
-            ..TopicShare::default()
-        };
-        let share = self.topics.entry((topic.to_owned(), id.to_owned())).or_insert_with(new);
-        if index == 0 {
-            share.partitions = topics::partition_count(log);
+impl<'a> Shares<'a> {
+    fn add(&mut self, partition: &'a TopicShare) {
+        let key = (partition.name.as_str(), partition.id.as_str());
+        if self.topics.len() == self.limit && !self.topics.contains_key(&key) {
+            return;
         }
-        let records = log.next_offset - log.start_offset;
+        let share = self.topics.entry(key).or_insert_with(|| TopicShare {
+            name: partition.name.clone(),
+            id: partition.id.clone(),
+            group: partition.group,
+            ..TopicShare::default()
+        });
+        share.partitions = share.partitions.or(partition.partitions);
         share.logs += 1;
-        share.records += records;
-        share.bytes += log.stored_bytes + log.row_bytes();
-        share.truncated |= truncated;
-        for found in cursors.iter().filter(|found| is_consumer(found.name.as_str())) {
-            let name = found.name.as_str();
-            let done_records = records.saturating_sub(found.records);
-            match share.consumers.binary_search_by(|known| known.cursor.as_str().cmp(name)) {
-                Ok(at) => share.consumers[at].done_records += done_records,
-                Err(_) if self.consumers_left == 0 => share.truncated = true,
+        share.records += partition.records;
+        share.bytes += partition.bytes;
+        share.truncated |= partition.truncated;
+        for consumer in &partition.consumers {
+            match share.consumers.binary_search_by(|known| known.cursor.cmp(&consumer.cursor)) {
+                Ok(at) => share.consumers[at].done_records += consumer.done_records,
+                Err(_) if self.consumers == self.limit => share.truncated = true,
                 Err(at) => {
-                    self.consumers_left -= 1;
-                    let consumer = ConsumerShare { cursor: name.to_owned(), done_records };
-                    share.consumers.insert(at, consumer);
+                    self.consumers += 1;
+                    share.consumers.insert(at, consumer.clone());
                 }
             }
         }
     }
+}
 
-    pub fn finish(self) -> impl Iterator<Item = TopicShare> {
-        self.topics.into_values()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One call has found these partitions, and has stopped at `end`.
+    fn step(walk: &mut Walk, found: &[&str], end: Option<&str>) -> String {
+        let name = |log: &str| LogName::new(log).unwrap();
+        let found = found.iter().map(|log| (name(log), TopicShare::default())).collect();
+        walk.replace(end.map(name), found, 0);
+        walk.partitions.keys().map(LogName::as_str).collect()
+    }
+
+    #[tokio::test]
+    async fn a_walk_keeps_what_earlier_calls_found_until_it_passes_there_again() {
+        let mut walk = Walk { partitions: BTreeMap::new(), after: None, continued: runtime::now() };
+        assert_eq!(step(&mut walk, &["a", "b"], Some("b")), "ab");
+        assert_eq!(step(&mut walk, &["c", "d"], None), "abcd");
+        assert_eq!(step(&mut walk, &["a", "c"], Some("c")), "acd");
+        assert_eq!(step(&mut walk, &[], None), "ac");
     }
 }

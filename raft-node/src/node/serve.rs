@@ -193,6 +193,7 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
         past_members: parts.past_members.clone(),
         joining: Some(joining.clone()),
         monitor: Some(parts.monitor.clone()),
+        topic_walks: Default::default(),
         facts: NodeFacts {
             node_uuid: parts.identity.node_uuid,
             client_address: config.advertise_client().to_owned(),

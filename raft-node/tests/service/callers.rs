@@ -57,6 +57,7 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("Acknowledge", wire::AcknowledgeRequest { acknowledgement: Some(ack()) }),
         row("AssignPartition", wire::AssignPartitionRequest { log: name(), ..Default::default() }),
         row("DescribeCursors", wire::DescribeCursorsRequest { log: name(), ..Default::default() }),
+        row("ListCursors", wire::ListCursorsRequest::default()),
         row("SetCursor", wire::SetCursorRequest { log: name(), ..Default::default() }),
         row("CommitCursor", wire::CommitCursorRequest { log: name(), ..Default::default() }),
         row("DeleteCursor", wire::DeleteCursorRequest { log: name(), ..Default::default() }),
@@ -229,6 +230,7 @@ async fn a_viewer_is_served_only_by_rpcs_that_change_nothing() {
         "DescribeLog",
         "Export",
         "GetKeys",
+        "ListCursors",
         "ListLinks",
         "ListLogs",
         "Read",
@@ -301,7 +303,9 @@ async fn every_rpc_refuses_callers_without_permission() {
                 // Nodes recognise each other by what everybody gets.
                 ("Status", ErrorKind::NotAuthenticated) => None,
                 // It is shorter for callers that may read less.
-                ("ListLogs" | "ListLinks", ErrorKind::NotAllowed) if *caller != "no delegate" => {
+                ("ListLogs" | "ListCursors" | "ListLinks", ErrorKind::NotAllowed)
+                    if *caller != "no delegate" =>
+                {
                     None
                 }
                 ("WhoAmI" | "ReportService", ErrorKind::NotAllowed) if *caller != "no delegate" => {

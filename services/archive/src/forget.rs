@@ -10,6 +10,7 @@ use quorate_kit::{
     output::{Output, progress::Progress},
     sdk,
 };
+use quorate_proto::reserved::ARCHIVE_CURSOR_PREFIX;
 use serde::Serialize;
 
 use crate::{
@@ -39,7 +40,7 @@ pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<E
         let page = client.list_available_logs("", 0, token.as_deref(), &current).await?;
         progress.reached(checked, checked + page.logs.len() as u64);
         let covered = page.logs.iter().filter(|log| {
-            patterns.iter().any(|pattern| quorate_proto::patterns::matches(pattern, &log.name))
+            patterns.iter().any(|pattern| quorate_proto::patterns::includes(pattern, log))
         });
         let removals = stream::iter(covered).map(|log| remove_hold(&client, &log.name, &name));
         let removed: Vec<bool> = removals.buffer_unordered(CONCURRENCY).try_collect().await?;
@@ -93,7 +94,7 @@ struct Forgotten {
 
 async fn identify(args: &ForgetArgs, global: &Global) -> Result<Forgotten, Failure> {
     let is_digit = |byte: u8| matches!(byte, b'0'..=b'9' | b'a'..=b'f');
-    let id = args.archive().strip_prefix("_archive.");
+    let id = args.archive().strip_prefix(ARCHIVE_CURSOR_PREFIX);
     if id.is_some_and(|id| id.len() == 8 && id.bytes().all(is_digit)) {
         return Ok(Forgotten { name: args.archive().to_owned(), patterns: vec!["*".to_owned()] });
     }

@@ -6,11 +6,11 @@
 use std::{collections::BTreeSet, convert::Infallible, time::Duration};
 
 use quorate_client::{CursorMode, CursorPlace, Error, ErrorKind};
+use quorate_proto::reserved::TWO_SITES_LOG as LOG;
 use tokio::time::sleep;
 
 use crate::{call::Gateway, sites::SITE_TIMEOUT};
 
-const LOG: &str = "_kafka/two-sites";
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// A gateway that has just arrived needs a check of its own to set its cursor right.

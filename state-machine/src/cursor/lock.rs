@@ -20,7 +20,8 @@ use crate::{
     view::{View, ViewError},
 };
 
-pub(crate) const LOG_PREFIX: &str = "_locks/";
+/// Begins the name of a lock's log.
+pub const LOG_PREFIX: &str = "_locks/";
 const CURSOR: &str = "lock";
 
 /// The field of the state, which is a JSON object.
@@ -30,7 +31,7 @@ const LEASE_FIELD: &str = "\"lease_ms\"";
 const LONGEST_LEASE_MS: u64 = 24 * 3_600_000;
 
 /// The worker and the attempt of the claim that stands for a dropped one.
-const PREVIOUS_HOLDER: &str = "its previous holder";
+const PREVIOUS_HOLDER: &str = "an evicted or lost holder, until its lease has ended";
 const PREVIOUS_ATTEMPT: [u8; 16] = *b"a dropped claim.";
 
 /// Whether these rules apply to the cursor.

@@ -40,6 +40,7 @@ pub use self::{
     loss::Moment,
     notes::Notice,
     reshape::{Following, KeptRows, Reshape},
+    site_local::PREFIX as SITE_LOCAL_PREFIX,
 };
 use crate::{
     apply::Session,
@@ -143,7 +144,9 @@ pub(crate) fn of_new_log<V: View>(
     name: &str,
     local: Incarnation,
 ) -> Result<Mirroring, ViewError> {
-    let link = session.links()?.iter().find(|link| link.term > 1 && link.key.covers(name));
+    let level = session.group.level;
+    let has_moved = |link: &&Link| link.term > 1 && link.key.may_include(name, level);
+    let link = session.links()?.iter().find(has_moved);
     // Below the range of restored and promoted logs, which archives and outboxes take for continuations of others.
     let shown = link.map(|link| Incarnation(link.new_incarnation(name, local).0 / 2));
     Ok(Mirroring { shown, copy: None })

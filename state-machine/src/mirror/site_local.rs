@@ -10,7 +10,8 @@ use crate::{
     view::{View, ViewError},
 };
 
-const PREFIX: &str = "_kafka/";
+/// Begins the names of the logs that belong to no link.
+pub const PREFIX: &str = "_kafka/";
 
 /// Whether a group at this level keeps the log out of all links.
 pub(crate) fn is_site_local(level: FormatLevel, log: &str) -> bool {

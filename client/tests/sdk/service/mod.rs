@@ -177,6 +177,13 @@ impl LogService for Node {
         Err(no_cursors())
     }
 
+    async fn list_cursors(
+        &self,
+        _: Request<wire::ListCursorsRequest>,
+    ) -> Result<Response<wire::ListCursorsResponse>, Status> {
+        Err(no_cursors())
+    }
+
     async fn set_cursor(
         &self,
         _: Request<wire::SetCursorRequest>,

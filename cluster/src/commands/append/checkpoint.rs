@@ -10,6 +10,7 @@ use bytes::{Buf, BufMut};
 use quorate_client::{
     Acknowledgement, ClaimOptions, Client, CursorMode, CursorPlace, Error, ErrorKind, ProducerId,
 };
+use quorate_proto::reserved::PROGRESS_CURSOR_PREFIX;
 
 const CURSORS: usize = 64;
 /// `id [16] | records u64 | crc32c u32 | offset u64 | flags u8`, big-endian; the newest first.
@@ -32,7 +33,7 @@ pub struct Checkpoint {
 
 fn cursor(id: ProducerId) -> String {
     let hash = id.0.iter().fold(0, |hash, byte| (hash * 31 + usize::from(*byte)) % 65_521);
-    format!("_progress.files.{:02}", hash % CURSORS)
+    format!("{PROGRESS_CURSOR_PREFIX}files.{:02}", hash % CURSORS)
 }
 
 impl Checkpoint {

@@ -3,11 +3,8 @@
 use quorate_client::{Admin, Client, ErrorKind, GroupStatus};
 use quorate_kit::exit::Failure;
 use quorate_local::config::Node;
-use quorate_proto::v1::Role;
+use quorate_proto::{reserved::BROKERS_LOG, v1::Role};
 use uuid::Uuid;
-
-/// The Kafka gateways hold their leases as cursors of this log.
-const BROKERS_LOG: &str = "_kafka/brokers";
 
 /// Makes one attempt to get the cluster ready for its gateway. The error says what is missing.
 pub async fn prepare(

@@ -4,12 +4,9 @@ use std::collections::BTreeSet;
 
 use quorate_client::{Client, Consistency, CursorInfo, ErrorKind, LogInfo, ProducerId};
 use quorate_kit::{exit::Failure, shell};
-use quorate_proto::{topics::Mark, v1::CleanupPolicy};
+use quorate_proto::{reserved, topics::Mark, v1::CleanupPolicy};
 
 use crate::args::RedriveArgs;
-
-/// The cursors of archivers and writers, which process no records.
-const INTERNAL_CURSORS: [&str; 2] = ["_archive.", "_progress."];
 
 pub(super) struct Destination {
     /// Of the log that was checked, so that no table can take its place. A dry run may lack it.
@@ -52,7 +49,7 @@ impl Destination {
 
     /// The cursors that get a record which has not failed at them. `None` if they are not known.
     pub fn other_cursors(&self) -> Option<Vec<&str>> {
-        let is_consumer = |name: &&str| !INTERNAL_CURSORS.iter().any(|own| name.starts_with(own));
+        let is_consumer = |name: &&str| reserved::is_consumer(name);
         let is_other = |name: &&str| self.failed_at.iter().any(|at| at.as_deref() != Some(name));
         let names = self.cursors.as_ref()?.iter().map(|cursor| cursor.name.as_str());
         Some(names.filter(is_consumer).filter(is_other).collect())

@@ -6,9 +6,9 @@ use std::{
 };
 
 use quorate_client::{
-    Client, Consistency, attributes_of,
+    Client, Consistency,
     topic::{
-        Change, Edit, Operation, Settings, Topic, TopicError,
+        Change, Defaults, Edit, Operation, Settings, Topic, TopicError,
         settings::{RETENTION_BYTES, RETENTION_MS},
     },
 };
@@ -19,6 +19,7 @@ use quorate_kit::{
     shell,
     views::topic::{Description, Summary},
 };
+use quorate_proto::reserved::BROKERS_LOG;
 use serde_json::json;
 
 use super::{
@@ -26,30 +27,33 @@ use super::{
     show::{described, existing},
 };
 
-/// The attributes of this log include the settings of all Kafka gateways.
-const BROKERS_LOG: &str = "_kafka/brokers";
-/// Begins the name of such an attribute.
-const BROKER_SETTING: &str = "kafka.default.";
-/// The gateways' settings that are no defaults for a topic.
-const NO_DEFAULTS: [&str; 2] = ["auto.create.topics.enable", "offsets.retention.minutes"];
 /// How long the note about the gateways' defaults may delay a creation.
 const DEFAULTS_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// The options of `quorate topic create`.
+pub(super) struct Creation<'a> {
+    pub name: &'a str,
+    pub partitions: Option<u32>,
+    pub edits: &'a [Edit],
+    pub if_absent: bool,
+    pub with_defaults: bool,
+}
+
 pub(super) async fn create(
     client: &Client,
-    name: &str,
-    partitions: u32,
-    edits: &[Edit],
-    if_absent: bool,
+    creation: Creation<'_>,
     output: Output,
 ) -> Result<(), Failure> {
+    let Creation { name, partitions, edits, if_absent, with_defaults } = creation;
     check_distinct(edits)?;
-    let mut settings = Settings::default();
+    let topics = client.topics();
+    let defaults = if with_defaults { topics.defaults().await? } else { Defaults::default() };
+    let partitions = partitions.unwrap_or(defaults.partitions());
+    let mut settings = defaults.for_topics().clone();
     for Edit { name, operation } in edits {
         let Operation::Set(value) = operation else { unreachable!("create has no --unset") };
         settings.set(name, value)?;
     }
-    let topics = client.topics();
     let asked = Topic::new(name, partitions, settings);
     // These checks only read, so an outage that stops them has changed nothing. The creation itself
     // checks permissions, and reports all other errors.
@@ -83,8 +87,8 @@ pub(super) async fn create(
     }
     note_unused_retention(&asked.settings, output);
     note_real_values(&asked.settings, output);
-    if created {
-        note_gateway_defaults(client, output).await;
+    if created && !with_defaults {
+        note_defaults(client, output).await;
     }
     let summary = found.as_ref().map(Description::summary);
     let document = json!({ "created": created, "topic": summary });
@@ -116,6 +120,13 @@ pub(super) async fn grow(
         format!("topic {name} already has {total}")
     };
     let found = afterwards(client, name, output).await;
+    if let Some(found) = found.as_ref().filter(|_| grown.from < count) {
+        for difference in found.topic.differences(&found.partitions) {
+            output.note(&format!(
+                "the new partitions have the retention of partition 0: {difference}"
+            ));
+        }
+    }
     let summary = found.as_ref().map(Description::summary);
     let document = json!({ "added": grown.created, "topic": summary });
     output.answer(&document, || with_spread(&outcome, summary.as_ref()))
@@ -143,11 +154,19 @@ pub(super) async fn configure(
             shell::operand(name)
         ));
     }
+    let differences = client.topics().differences(&topic).await;
+    let differences: Vec<String> = differences.iter().map(ToString::to_string).collect();
+    for difference in &differences {
+        output.note(&format!("{difference}; set it again to apply it to all partitions"));
+    }
     let settings = topic.settings_in_effect();
     note_unused_retention(&settings, output);
     note_real_values(&topic.settings, output);
     let given: BTreeMap<_, _> = settings.iter().collect();
-    let document = json!({ "name": name, "settings": given, "complete": !topic.applying });
+    let mut document = json!({ "name": name, "settings": given, "complete": !topic.applying });
+    if !differences.is_empty() {
+        document["differences"] = json!(differences);
+    }
     output.answer_verbatim(&document, || render::settings(&settings).join("\n") + "\n")
 }
 
@@ -248,23 +267,22 @@ fn note_unused_retention(settings: &Settings, output: Output) {
 }
 
 /// Says that the topic lacks the defaults that it would have got through a Kafka gateway.
-async fn note_gateway_defaults(client: &Client, output: Output) {
+async fn note_defaults(client: &Client, output: Output) {
     // A listing leaves out what the caller may not see, so the nodes count no refusal.
     let client = client.with_timeout(DEFAULTS_TIMEOUT);
     let any = Consistency::eventual();
     // The topic exists, so an outage costs only this note.
     let Ok(page) = client.list_available_logs(BROKERS_LOG, 1, None, &any).await else { return };
     let Some(log) = page.logs.iter().find(|log| log.name == BROKERS_LOG) else { return };
-    let (attributes, _) = attributes_of(log);
-    let defaults = attributes.iter().filter_map(|(name, value)| {
-        let name = name.strip_prefix(BROKER_SETTING).filter(|name| !NO_DEFAULTS.contains(name))?;
-        Some(format!("{name}={value}"))
-    });
-    let defaults = defaults.collect::<Vec<_>>().join(", ");
-    if !defaults.is_empty() {
+    let (defaults, _) = Defaults::of(log);
+    let partitions = defaults.partitions();
+    let mut values = Vec::from_iter((partitions > 1).then(|| format!("{partitions} partitions")));
+    values.extend(defaults.for_topics().iter().map(|(name, value)| format!("{name}={value}")));
+    if !values.is_empty() {
         output.note(&format!(
-            "the Kafka gateways' defaults ({defaults}) apply only to topics that are created through \
-             a gateway; this one has only the settings that you gave"
+            "the cluster's defaults ({}) apply only with --with-defaults, or through a Kafka \
+             gateway; this topic has only the settings that you gave",
+            values.join(", ")
         ));
     }
 }

@@ -126,6 +126,8 @@ pub(super) fn description(described: &Description, color: bool) -> String {
         if !unlimited.is_empty() {
             facts.push(("note", format!("retention is off in {}", some_of(unlimited.iter()))));
         }
+        let differences = described.topic.differences(&described.partitions);
+        facts.extend(differences.iter().map(|difference| ("note", difference.to_string())));
         let advice = "the settings are those of partition 0; set one again to apply it to all";
         facts.push(("note", advice.to_owned()));
     }

@@ -24,8 +24,13 @@ fn the_logs_of_kafka_gateways_neither_block_nor_crowd_the_plan() {
         append(&old, log, "old");
     }
     append(&new, "_kafka/groups/0", "new");
+    let defaults = [("kafka.default.log.retention.ms".to_owned(), "5000".to_owned())].into();
+    crate::sites::block_on(async {
+        old.client().set_attributes("_kafka/brokers", &defaults, None, None).await.unwrap();
+    });
     let shown = ok(&new, &archive(&old));
     assert!(shown.contains("and 1 internal log") && !shown.contains("groups/1"), "{shown}");
+    assert!(shown.contains("log.retention.ms=5000"), "{shown}");
     let records = ["_kafka/groups/0", "_kafka/groups/1", "orders"].map(|log| read(&new, log));
     assert_eq!(records, ["new", "old", "old"]);
     refused(&new, "log describe _kafka/brokers", &[]);

@@ -185,6 +185,7 @@ transport! {
         claim(logs, wire::ClaimRequest) -> wire::ClaimResponse, true;
         acknowledge(logs, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, true;
         describe_cursors(logs, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, false;
+        list_cursors(logs, wire::ListCursorsRequest) -> wire::ListCursorsResponse, false;
         set_cursor(logs, wire::SetCursorRequest) -> wire::SetCursorResponse, true;
         change_link(copies, copy::ChangeLinkRequest) -> copy::ChangeLinkResponse, true;
         list_links(copies, copy::ListLinksRequest) -> copy::ListLinksResponse, false;

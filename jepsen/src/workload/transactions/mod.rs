@@ -22,6 +22,7 @@ use std::sync::{Arc, atomic::Ordering};
 use anyhow::{Context as _, Result, ensure};
 use quorate_client::topic::{Settings, Topic, TopicError, log_name};
 use quorate_jepsen_core::history::Event;
+use quorate_proto::reserved::TRANSACTION_CURSOR_PREFIX as CURSOR_PREFIX;
 use tokio::{
     task::JoinSet,
     time::{Instant, sleep},
@@ -65,9 +66,6 @@ impl Cast {
         }
     }
 }
-
-/// The names of the cursors with which gateways publish transactions begin with this.
-const CURSOR_PREFIX: &str = "_progress.txn.";
 
 /// The running clients, which are killed when this is dropped.
 #[derive(Debug)]

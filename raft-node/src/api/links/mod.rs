@@ -122,10 +122,37 @@ fn replicate<'a>(link: Option<&'a wire::LinkKey>, needs: &mut Vec<Need<'a>>) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::{patterns, topics};
-    use quorate_state_machine::topic;
+    use quorate_proto::{patterns, reserved, topics};
+    use quorate_state_machine::{access, archive, cursor, mirror, topic};
 
     use super::*;
+
+    #[test]
+    fn nodes_and_clients_agree_on_the_reserved_names() {
+        assert_eq!(access::AUDIT_LOG, reserved::AUDIT_LOG);
+        assert_eq!(archive::CURSOR_PREFIX, reserved::ARCHIVE_CURSOR_PREFIX);
+        assert_eq!(cursor::KAFKA_PREFIX, reserved::KAFKA_CURSOR_PREFIX);
+        assert_eq!(cursor::LOCK_PREFIX, reserved::LOCK_PREFIX);
+        assert_eq!(cursor::PROGRESS_PREFIX, reserved::PROGRESS_CURSOR_PREFIX);
+        assert_eq!(cursor::TRANSACTION_PREFIX, reserved::TRANSACTION_CURSOR_PREFIX);
+        assert_eq!(mirror::SITE_LOCAL_PREFIX, reserved::KAFKA_LOG_PREFIX);
+    }
+
+    #[test]
+    fn nodes_and_clients_agree_on_the_form_of_schedules() {
+        use quorate_proto::schedules as wire;
+        use quorate_state_machine::schedule as stored;
+        assert_eq!([stored::KEY_HEADER, stored::AT_HEADER], [wire::KEY_HEADER, wire::AT_HEADER]);
+        let mut names = vec![String::new(), "x".repeat(246)];
+        for at in 0..4000 {
+            let longer = ["a", "{", "}", "-later", ".later"].map(|end| names[at].clone() + end);
+            names.extend(longer);
+        }
+        for name in &names {
+            assert_eq!(stored::name_for(name), wire::name_for(name), "{name}");
+            assert_eq!(stored::target_of(name), wire::target_of(name), "{name}");
+        }
+    }
 
     #[test]
     fn nodes_and_clients_agree_on_the_logs_of_a_topic() {

@@ -3,15 +3,39 @@
 //! Only the node that the caller has asked leaves groups out. Relayed calls succeed or fail as a
 //! whole, so their replicas may run an earlier release.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures::future::{join, join_all};
-use quorate_proto::v1::ErrorKind;
+use quorate_proto::v1::{Consistency, ErrorKind};
 use quorate_state_machine::types::GroupId;
 use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{Errand, concerns_the_replica, is_needed};
-use crate::api::{context::Deadline, errors::ApiError, salvage};
+use crate::{
+    api::{context::Deadline, errors::ApiError, forward, read, salvage},
+    layout,
+    read::consistency::ConsistentView,
+};
+
+/// What a list of logs or of cursors asks of the groups.
+#[derive(Clone, Copy)]
+pub(in crate::api) struct Listing<'a> {
+    /// The names of all its logs begin with this.
+    pub prefix: &'a str,
+    pub consistency: Option<&'a Consistency>,
+    /// The groups that earlier pages lacked. `None`: the caller accepts no partial answer.
+    pub skip_groups: Option<&'a BTreeSet<u32>>,
+}
+
+/// What one page of a [`Listing`] is made from.
+pub(in crate::api) struct Listed<T> {
+    /// The groups that run here, in order.
+    pub views: Vec<(GroupId, ConsistentView)>,
+    /// The pages of other nodes.
+    pub relayed: Vec<T>,
+    /// The groups that this page or an earlier one lacks, in order.
+    pub missing_groups: Vec<u32>,
+}
 
 /// The answers of all groups that were asked.
 pub(in crate::api) struct Gathered<V, T> {
@@ -30,6 +54,49 @@ fn is_outage(error: &ApiError) -> bool {
 }
 
 impl Errand<'_> {
+    /// Gathers one page of a listing. It fails if no group answers.
+    pub(in crate::api) async fn gather_listing<Q: Clone, T, F>(
+        &self,
+        listing: Listing<'_>,
+        message: &Q,
+        call: impl Fn(Channel, Request<Q>) -> F,
+    ) -> Result<Listed<T>, ApiError>
+    where
+        F: Future<Output = Result<Response<T>, Status>>,
+    {
+        let Listing { prefix, consistency, skip_groups } = listing;
+        if forward::requested(consistency) {
+            return Err(ApiError::unsupported(
+                "a list of logs can't be forwarded, because its groups may have different leaders; \
+                 use ON_UNMET_WAIT",
+            ));
+        }
+        let groups = 0..self.layout.groups();
+        let was_missing = |group: &u32| skip_groups.is_some_and(|earlier| earlier.contains(group));
+        let pattern = format!("{prefix}*");
+        let is_skipped =
+            |group: &u32| was_missing(group) || !self.layout.may_hold(*group, &pattern);
+        let skipped: Option<Vec<u32>> =
+            skip_groups.map(|_| groups.clone().filter(is_skipped).collect());
+        let view =
+            |group, deadline| read::view(self.context, group, consistency.cloned(), deadline);
+        let Gathered { local, relayed, mut missing } =
+            self.gather_available(skipped.as_deref(), message, call, view).await?;
+        if local.is_empty()
+            && relayed.is_empty()
+            && let Some((_, error)) = missing.pop_first()
+        {
+            return Err(error);
+        }
+        for (group, view) in &local {
+            if !layout::covers(self.layout, view.state.share()) {
+                return Err(ApiError::was_split(*group));
+            }
+        }
+        let is_missing = |group: &u32| was_missing(group) || missing.contains_key(group);
+        Ok(Listed { views: local, relayed, missing_groups: groups.filter(is_missing).collect() })
+    }
+
     /// Takes a `view` of each local group, and relays `message` for the others. `partial` has the
     /// groups to skip, if the caller accepts a partial answer; otherwise every group has to answer.
     pub(in crate::api) async fn gather_available<Q: Clone, T, F, V, G>(

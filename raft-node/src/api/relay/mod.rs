@@ -22,7 +22,7 @@ use quorate_proto::{
 use quorate_state_machine::{limits::MAX_GROUPS, types::GroupId};
 use tonic::{Request, Response, Status, metadata::MetadataMap, transport::Channel};
 
-pub(super) use self::available::Gathered;
+pub(super) use self::available::{Gathered, Listed, Listing};
 pub use self::connections::Relay;
 use super::{
     access::Caller,

@@ -18,6 +18,7 @@ use super::{
     label::{self, Label},
     names,
     parts::{Kind, Part},
+    schedules,
     survivors::Survivors,
     target::Target,
     topics,
@@ -43,6 +44,8 @@ pub(super) struct Plan {
     pub notes: Vec<String>,
     /// The topics that will lack partitions.
     pub incomplete: Vec<Incomplete>,
+    /// At most this many scheduled records are delivered as soon as the logs are finished.
+    pub overdue_scheduled: u64,
 }
 
 /// A log that is restored.
@@ -90,7 +93,7 @@ pub(super) enum Stage {
 impl Log {
     /// Its cursors, without the pages of their retries.
     pub fn own_cursors(&self) -> impl Iterator<Item = &CursorState> {
-        self.cursors.iter().filter(|cursor| !quorate_proto::cursors::is_retry_page(&cursor.name))
+        self.cursors.iter().filter(|cursor| !quorate_proto::reserved::is_retry_page(&cursor.name))
     }
 
     /// A copy of all records in `info`, without a source yet.
@@ -281,6 +284,7 @@ impl Plan {
                 names::some_of(&lacking)
             ));
         }
+        let overdue_scheduled = schedules::overdue(&logs, archived.as_ref(), &mut notes).await;
         let (resumed, resume_retention) = (earlier.is_some(), args.resume_retention);
         Ok(Self {
             label,
@@ -293,6 +297,7 @@ impl Plan {
             principals,
             notes,
             incomplete,
+            overdue_scheduled,
         })
     }
 

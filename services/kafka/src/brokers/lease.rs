@@ -17,6 +17,7 @@ use quorate_client::{
     CursorPlace, Error, ErrorKind, LogOptions,
 };
 use quorate_kit::service::{Cause, Service};
+pub(crate) use quorate_proto::reserved::BROKERS_LOG as LOG;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::{sync::watch, time};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
@@ -29,7 +30,6 @@ use super::{
 };
 use crate::sites::MOVE_WITHIN;
 
-pub(crate) const LOG: &str = "_kafka/brokers";
 const LEASE: Duration = Duration::from_secs(6);
 /// The part of a lease that its holder relies on. The rest allows for clocks that run at different rates.
 const RELIABLE: Duration = Duration::from_secs(5);

@@ -2,6 +2,7 @@
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
 use quorate_client::KAFKA_CURSOR_PREFIX;
+use quorate_proto::reserved::{GROUPS_LOG_PREFIX, STANDBY_LOG_PREFIX};
 use sha2::{Digest, Sha256};
 
 pub const LOGS: usize = 16;
@@ -15,12 +16,12 @@ pub fn hash(group: &str) -> usize {
 }
 
 pub fn log_name(index: usize) -> String {
-    format!("_kafka/groups/{index}")
+    format!("{GROUPS_LOG_PREFIX}{index}")
 }
 
 /// The copy of a log of groups, at a site that may take over.
 pub fn standby_name(index: usize) -> String {
-    format!("_kafka/standby/{index}")
+    format!("{STANDBY_LOG_PREFIX}{index}")
 }
 
 /// The inverse of [`cursor_name`], unless the name is hashed.

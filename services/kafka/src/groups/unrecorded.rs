@@ -7,8 +7,8 @@ use std::{
 };
 
 use kafka_protocol::ResponseError as Error;
-use quorate_client::{Consistency, CursorInfo, ErrorKind, KAFKA_CURSOR_PREFIX, LogInfo};
-use quorate_proto::topics::{Mark, is_topic_name};
+use quorate_client::{Consistency, CursorInfo, CursorQuery, KAFKA_CURSOR_PREFIX, ListedCursor};
+use quorate_proto::topics::{is_topic_name, split_name};
 use tokio::time::Instant;
 
 use super::{Answer, names, partitions};
@@ -18,9 +18,6 @@ use crate::{
     topics,
 };
 
-/// Cursors can be anywhere. This many logs are searched for them, which takes a call for each, and
-/// has to end within a request's timeout.
-const MAX_SEARCHED_LOGS: usize = 30_000;
 /// A replication group that is down is given up after half of this.
 const LIST_TIMEOUT: Duration = Duration::from_secs(4);
 
@@ -65,9 +62,9 @@ pub fn is_copied(cursor: &CursorInfo) -> bool {
     cursor.commit.is_some_and(|commit| commit.epoch == 0)
 }
 
-/// The topic and the index, if the log is a partition.
-fn partition_of(log: &LogInfo) -> Option<(&str, u32)> {
-    let place = Mark::of(log).map_or((log.name.as_str(), 0), |mark| (mark.topic, mark.index));
+/// The topic and the index, if the log is named like a partition.
+fn partition_of(log: &str) -> Option<(&str, u32)> {
+    let place = split_name(log).unwrap_or((log, 0));
     is_topic_name(place.0).then_some(place)
 }
 
@@ -87,63 +84,24 @@ async fn share_search(call: &Call, age: Age) -> Answer<Arc<Cursors>> {
 }
 
 async fn search_logs(call: &Call) -> Answer<Cursors> {
-    let deadline = partitions::deadline();
     let client = call.caller.client.with_timeout(LIST_TIMEOUT);
-    let current = Consistency::linearizable();
+    let query = CursorQuery::default().cursor_prefix(KAFKA_CURSOR_PREFIX).allow_partial(true);
     let mut cursors = Cursors::default();
-    let mut searched = 0;
     let mut token: Option<String> = None;
     loop {
-        let page = client.list_available_logs("", 0, token.as_deref(), &current).await;
-        let page = page.map_err(partitions::error)?;
+        let page =
+            client.list_cursors(&query, token.as_deref()).await.map_err(partitions::error)?;
         cursors.is_partial |= !page.missing_groups.is_empty();
-        searched += page.logs.len();
-        add_cursors(call, page.logs, deadline, &mut cursors).await?;
+        for ListedCursor { log, cursor, .. } in page.cursors {
+            if let Some((cursor, (topic, index))) = cursor.zip(partition_of(&log)) {
+                let topics = cursors.by_name.entry(cursor.name).or_default();
+                include(topics, topic, index.cast_signed() + 1);
+            }
+        }
         token = page.next_page;
         if token.is_none() {
             return Ok(cursors);
         }
-        if searched >= MAX_SEARCHED_LOGS {
-            call.gateway.service.remind(&format!(
-                "only the first {MAX_SEARCHED_LOGS} logs are searched for groups' offsets. Kafka's \
-                 tools miss later offsets that were restored, mirrored or set by hand, until a \
-                 consumer has used them; quorate topic lag shows them"
-            ));
-            return Ok(cursors);
-        }
-    }
-}
-
-async fn add_cursors(
-    call: &Call,
-    mut logs: Vec<LogInfo>,
-    deadline: Instant,
-    cursors: &mut Cursors,
-) -> Answer<()> {
-    logs.retain(|log| partition_of(log).is_some());
-    let list = |index: usize| cursors_of(call, &logs[index]);
-    let listed = partitions::each(0..logs.len(), deadline, list).await;
-    for ((topic, index), listed) in logs.iter().filter_map(partition_of).zip(listed) {
-        for name in listed? {
-            include(cursors.by_name.entry(name).or_default(), topic, index.cast_signed() + 1);
-        }
-    }
-    Ok(())
-}
-
-async fn cursors_of(call: &Call, log: &LogInfo) -> Answer<Vec<String>> {
-    // Groups can be listed while a link is down.
-    let is_written_here = log.mirror.is_empty() || call.gateway.sites.are_several();
-    let level = if is_written_here { Consistency::linearizable() } else { Consistency::eventual() };
-    match call.caller.client.cursors_with(&log.name, &level).await {
-        Ok(cursors) => {
-            let names = cursors.into_iter().map(|cursor| cursor.name);
-            Ok(names.filter(|name| name.starts_with(KAFKA_CURSOR_PREFIX)).collect())
-        }
-        Err(error) if matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::NotAllowed) => {
-            Ok(Vec::new())
-        }
-        Err(error) => Err(partitions::error(error)),
     }
 }
 

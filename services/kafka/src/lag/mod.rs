@@ -6,7 +6,7 @@
 //!
 //! | module | holds |
 //! |---|---|
-//! | `round` | listing the partitions and reading their cursors, at a limited pace |
+//! | `round` | listing the partitions and their cursors, at a limited pace |
 //! | `tally` | adding up the cursors, and choosing the series. Pure |
 
 mod round;

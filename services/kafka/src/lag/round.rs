@@ -1,16 +1,15 @@
-//! One round of measuring: lists the partitions, and reads the cursors of each.
+//! One round of measuring: lists the partitions and the groups' cursors side by side, since both are sorted by log.
 
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeSet, VecDeque},
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use futures::future::join_all;
 use quorate_client::{
-    Client, Consistency, CursorInfo, Error, ErrorKind, KAFKA_CURSOR_PREFIX, LogInfo,
+    Client, Consistency, CursorInfo, CursorQuery, Error, KAFKA_CURSOR_PREFIX, ListedCursor, LogInfo,
 };
 use quorate_proto::topics::{Mark, is_topic_name};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep};
 
 use super::tally::{Gap, Position, Tally};
 use crate::{
@@ -21,121 +20,131 @@ use crate::{
 /// A listing gives up a Raft group after half of this, which is longer than an election.
 const TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Logs that one round lists at most.
-const MAX_LOGS: usize = 100_000;
+/// Sets the pace, and so limits the load on the nodes: at most 20,000 logs and cursors a second.
+const TIME_PER_ITEM: Duration = Duration::from_micros(50);
 
-/// Partitions whose cursors are read at the same time.
-const CONCURRENCY: usize = 16;
-
-/// These two set the pace, and so limit the load on the nodes: at most 500 calls, or 20,000
-/// cursors, a second.
-const TIME_PER_CALL: Duration = Duration::from_millis(2);
-const TIME_PER_CURSOR: Duration = Duration::from_micros(50);
-
-struct Partition {
-    log: String,
-    topic: String,
-    records: u64,
-    /// It is a mirror's copy, and the gateway doesn't know the site that writes it.
-    is_copy: bool,
-}
-
-impl Partition {
-    fn of(log: &LogInfo, has_several_sites: bool) -> Option<Self> {
-        let topic = Mark::of(log).map_or(log.name.as_str(), |mark| mark.topic);
-        is_topic_name(topic).then(|| Self {
-            log: log.name.clone(),
-            topic: topic.to_owned(),
-            records: log.next_offset - log.start_offset,
-            is_copy: !log.mirror.is_empty() && !has_several_sites,
-        })
-    }
-
-    async fn cursors(&self, client: &Client) -> Result<Vec<CursorInfo>, Error> {
-        // A copy can be read while its link is down.
-        let level =
-            if self.is_copy { Consistency::eventual() } else { Consistency::linearizable() };
-        client.cursors_with(&self.log, &level).await
-    }
-
-    /// `None` if the cursor isn't that of a Kafka group which consumes at this site.
-    fn position<'a>(&self, cursor: &'a CursorInfo, now: Duration) -> Option<Position<'a>> {
-        let consumer_group = cursor.name.strip_prefix(KAFKA_CURSOR_PREFIX)?;
-        // The other site exports the lag of its own groups. A copied cursor has epoch 0.
-        if self.is_copy && cursor.commit.is_none_or(|commit| commit.epoch == 0) {
-            return None;
-        }
-        let oldest = cursor.oldest_ms.map_or(now, Duration::from_millis);
-        let age = now.saturating_sub(oldest);
-        Some(Position { consumer_group, behind_records: cursor.behind_records, age })
-    }
-}
-
+/// What the two listings have left out.
 #[derive(Default)]
-struct Listing {
-    /// By Raft group.
-    partitions: BTreeMap<u32, Vec<Partition>>,
-    missing_groups: BTreeSet<u32>,
-    gaps: BTreeSet<Gap>,
+struct Missing {
+    raft_groups: BTreeSet<u32>,
+    first_site: bool,
+}
+
+/// The cursors of all consumer groups, from the next log on.
+#[derive(Default)]
+struct Cursors {
+    listed: VecDeque<ListedCursor>,
+    next_page: Option<String>,
+    has_ended: bool,
+}
+
+impl Cursors {
+    /// Takes the cursors of this log, and drops those of the logs before it.
+    async fn of(
+        &mut self,
+        client: &Client,
+        log: &LogInfo,
+        missing: &mut Missing,
+    ) -> Result<Vec<CursorInfo>, Error> {
+        let mut found = Vec::new();
+        loop {
+            match self.listed.pop_front() {
+                None if self.has_ended => return Ok(found),
+                None => self.list_more(client, missing).await?,
+                Some(listed) if listed.log > log.name => {
+                    self.listed.push_front(listed);
+                    return Ok(found);
+                }
+                Some(listed) if listed.log == log.name => found.extend(listed.cursor),
+                Some(_) => {}
+            }
+        }
+    }
+
+    async fn list_more(&mut self, client: &Client, missing: &mut Missing) -> Result<(), Error> {
+        let query = CursorQuery::default().cursor_prefix(KAFKA_CURSOR_PREFIX).allow_partial(true);
+        let page = client.list_cursors(&query, self.next_page.as_deref()).await?;
+        missing.raft_groups.extend(page.missing_groups);
+        missing.first_site |= page.lacks_first_site;
+        sleep(TIME_PER_ITEM * page.cursors.len() as u32).await;
+        self.listed.extend(page.cursors);
+        self.has_ended = page.next_page.is_none();
+        self.next_page = page.next_page;
+        Ok(())
+    }
+}
+
+/// `None` if the consumer group doesn't consume at this site. `is_copy`: the log is a mirror's copy,
+/// and the gateway doesn't know the site that writes it.
+fn position(cursor: &CursorInfo, is_copy: bool, now: Duration) -> Option<Position<'_>> {
+    let consumer_group = cursor.name.strip_prefix(KAFKA_CURSOR_PREFIX)?;
+    // The other site exports the lag of its own groups. A copied cursor has epoch 0.
+    if is_copy && cursor.commit.is_none_or(|commit| commit.epoch == 0) {
+        return None;
+    }
+    let oldest = cursor.oldest_ms.map_or(now, Duration::from_millis);
+    let age = now.saturating_sub(oldest);
+    Some(Position { consumer_group, behind_records: cursor.behind_records, age })
 }
 
 /// Replaces the tally of the previous round. What can't be read keeps its value.
 pub(super) async fn measure(gateway: &Gateway, previous: &mut Tally) {
     let began = Instant::now();
     let client = gateway.own.with_timeout(TIMEOUT);
-    let listing = match list(&client, gateway.sites.are_several()).await {
-        Ok(listing) => listing,
+    let mut tally = Tally::default();
+    let missing = match add_all(&client, gateway.sites.are_several(), &mut tally).await {
+        Ok(missing) => missing,
         Err(error) => {
-            // The lease fails for the same reasons, and reports them as problems.
-            tracing::debug!(%error, "can't list the topics to measure lag");
+            // The lease fails in an outage too, and reports it as a problem.
+            if error.is_retryable() {
+                tracing::debug!(%error, "can't measure the lag of consumer groups");
+            } else {
+                tracing::warn!(%error, "can't measure the lag of consumer groups");
+            }
             previous.gaps.insert(Gap::Unavailable);
             return;
         }
     };
-    let mut tally = Tally::default();
-    tally.gaps.extend(listing.gaps);
-    let mut unavailable = listing.missing_groups;
-    for (&raft_group, partitions) in &listing.partitions {
-        if unavailable.contains(&raft_group) {
-            continue;
-        }
-        if let Err(error) = read(&client, raft_group, partitions, &mut tally).await {
-            tracing::warn!(group = raft_group, %error, "can't measure the lag in a Raft group");
-            unavailable.insert(raft_group);
-        }
-    }
-    for raft_group in unavailable {
+    tally.gaps.extend(missing.first_site.then_some(Gap::Unavailable));
+    for raft_group in missing.raft_groups {
         tally.carry_over(raft_group, previous);
     }
     tally.took = began.elapsed();
     *previous = tally;
 }
 
-async fn list(client: &Client, has_several_sites: bool) -> Result<Listing, Error> {
-    let mut listing = Listing::default();
+async fn add_all(
+    client: &Client,
+    has_several_sites: bool,
+    tally: &mut Tally,
+) -> Result<Missing, Error> {
     if !may_view_all(client).await? {
-        listing.gaps.insert(Gap::Permission);
+        tally.gaps.insert(Gap::Permission);
     }
     let newest = Consistency::linearizable();
+    let mut missing = Missing::default();
+    let mut cursors = Cursors::default();
     let mut token: Option<String> = None;
-    let mut listed = 0;
     loop {
         let page = client.list_available_logs("", 0, token.as_deref(), &newest).await?;
-        listing.missing_groups.extend(page.missing_groups);
-        listing.gaps.extend(page.lacks_first_site.then_some(Gap::Unavailable));
+        missing.raft_groups.extend(page.missing_groups);
+        missing.first_site |= page.lacks_first_site;
         for log in &page.logs {
-            let partition = Partition::of(log, has_several_sites);
-            listing.partitions.entry(log.group).or_default().extend(partition);
+            let topic = Mark::of(log).map_or(log.name.as_str(), |mark| mark.topic);
+            if !is_topic_name(topic) {
+                continue;
+            }
+            let found = cursors.of(client, log, &mut missing).await?;
+            let is_copy = !log.mirror.is_empty() && !has_several_sites;
+            let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+            let positions = found.iter().filter_map(|cursor| position(cursor, is_copy, now));
+            tally.add(log.group, topic, log.next_offset - log.start_offset, positions);
         }
-        listed += page.logs.len();
         token = page.next_page;
         if token.is_none() {
-            return Ok(listing);
+            return Ok(missing);
         }
-        if listed >= MAX_LOGS {
-            listing.gaps.insert(Gap::Limit);
-            return Ok(listing);
-        }
+        sleep(TIME_PER_ITEM * page.logs.len() as u32).await;
     }
 }
 
@@ -145,32 +154,4 @@ async fn may_view_all(client: &Client) -> Result<bool, Error> {
     let rights = Rights::default();
     rights.update(who.rules);
     Ok(who.administrator || !rights.are_known() || rights.allow_for_all(Action::View))
-}
-
-/// Adds the partitions of one Raft group. It stops at the first failure, because each further call
-/// would wait for its timeout.
-async fn read(
-    client: &Client,
-    raft_group: u32,
-    partitions: &[Partition],
-    tally: &mut Tally,
-) -> Result<(), Error> {
-    for partitions in partitions.chunks(CONCURRENCY) {
-        let mut next = Instant::now();
-        let answers = join_all(partitions.iter().map(|partition| partition.cursors(client))).await;
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        for (partition, answer) in partitions.iter().zip(answers) {
-            let cursors = match answer {
-                Ok(cursors) => cursors,
-                // It was deleted after the listing.
-                Err(error) if error.kind() == ErrorKind::LogNotFound => continue,
-                Err(error) => return Err(error),
-            };
-            next += TIME_PER_CALL.max(TIME_PER_CURSOR * cursors.len() as u32);
-            let positions = cursors.iter().filter_map(|cursor| partition.position(cursor, now));
-            tally.add(raft_group, &partition.topic, partition.records, positions);
-        }
-        sleep_until(next).await;
-    }
-    Ok(())
 }

@@ -23,7 +23,7 @@ pub(super) enum Gap {
     Unavailable,
     /// The gateway's principal may not view all logs.
     Permission,
-    /// There are more logs, groups or series than the limits allow.
+    /// There are more consumer groups or series than the limits allow.
     Limit,
 }
 
@@ -111,7 +111,7 @@ impl Tally {
             return;
         }
         let positions: Vec<Position<'_>> = positions.collect();
-        // The cursors were read after the log was listed, so they can have seen more records.
+        // The cursors may have been read after the log was listed, and have seen more records.
         let records = positions.iter().map(|at| at.behind_records).fold(records, u64::max);
         let sums = self.sums.entry(raft_group).or_default().entry(topic.to_owned()).or_default();
         sums.records += records;
@@ -126,6 +126,8 @@ impl Tally {
     /// Uses the sums of the previous round for a Raft group that could not be read completely.
     pub fn carry_over(&mut self, raft_group: u32, previous: &mut Self) {
         self.gaps.insert(Gap::Unavailable);
+        // Some of its partitions may have been counted without their cursors.
+        self.sums.remove(&raft_group);
         let Some(topics) = previous.sums.remove(&raft_group) else { return };
         self.count += topics.values().map(|sums| sums.consumer_groups.len()).sum::<usize>();
         self.sums.insert(raft_group, topics);

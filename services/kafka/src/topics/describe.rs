@@ -10,13 +10,17 @@ use kafka_protocol::{
     },
     protocol::StrBytes,
 };
-use quorate_client::topic::settings::{DEFINITIONS, Kind, Settings};
+use quorate_client::topic::{
+    DescribedDefault, Topic,
+    settings::{DEFINITIONS, Kind, Settings},
+};
 
 use super::{
-    defaults::{self, Described},
+    defaults,
     each::{each, error_of, malformed},
     find,
     survey::find_if_down,
+    topics_of,
 };
 use crate::{brokers::Address, call::Call, refusal::Refusal};
 
@@ -71,7 +75,9 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
                 Some(topic) => topic,
                 None => find(call, name).await?,
             };
-            Ok(entries(&topic.settings_in_effect()).collect())
+            let mut entries: Vec<Entry> = entries(&topic.settings_in_effect()).collect();
+            report_differences(call, &topic, &mut entries).await;
+            Ok(entries)
         }
         // Only the settings that were changed for all brokers.
         BROKER if name.is_empty() => {
@@ -89,6 +95,23 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
         // Nothing can be set for these, so nothing differs from a default.
         BROKER_LOGGER | CLIENT_METRICS | GROUP => Ok(Vec::new()),
         other => Err(unsupported(other)),
+    }
+}
+
+/// A setting has one value in Kafka's protocol. If partition 0 was changed on its own, the setting's documentation and
+/// the gateway's log say which partitions have another. Other topics cost no further call.
+async fn report_differences(call: &Call, topic: &Topic, entries: &mut [Entry]) {
+    if !topic.has_own_retention() {
+        return;
+    }
+    for difference in topics_of(call).differences(topic).await {
+        let text = format!("in the topic {:?}, {difference}", topic.name());
+        call.gateway.service.remind(&format!("warning: {text}"));
+        if let Some(entry) =
+            entries.iter_mut().find(|entry| entry.name.as_str() == difference.setting)
+        {
+            entry.documentation = Some(text.into());
+        }
     }
 }
 
@@ -119,7 +142,7 @@ pub(super) fn entries(settings: &Settings) -> impl Iterator<Item = Entry> {
 
 /// Tools read these to learn what a new topic gets.
 async fn of_all_brokers(call: &Call) -> Vec<Entry> {
-    let described = |Described { name, kind, default, given }| match given {
+    let described = |DescribedDefault { name, kind, default, given, .. }| match given {
         Some(value) => entry(name, kind, value.into(), FROM_ALL_BROKERS),
         None => entry(name, kind, default.into(), FROM_DEFAULT),
     };

@@ -12,6 +12,7 @@ use quorate_client::{
 };
 use quorate_proto::{
     kafka::{MAX_CURSORS_PER_LOG, MAX_TABLE_KEYS},
+    reserved,
     v1::{CleanupPolicy, CursorMode},
 };
 use xxhash_rust::xxh3::xxh3_64;
@@ -158,9 +159,7 @@ pub async fn check_cursor(client: &Client, log: &str, cursor: &str) -> Result<bo
     }
     let (info, _) = client.describe_log(log, &Consistency::linearizable()).await?;
     let is_queue = RetentionPolicy::of(&info).is_some_and(|policy| policy.trim_acknowledged);
-    let is_consumer = |other: &CursorInfo| {
-        !["_progress.", "_archive."].iter().any(|prefix| other.name.starts_with(prefix))
-    };
+    let is_consumer = |other: &CursorInfo| reserved::is_consumer(&other.name);
     if is_queue && !others.iter().any(is_consumer) {
         return refuse(
             "as the log's only cursor it could trim records unread; create it first, with `quorate cursor move`",

@@ -88,6 +88,28 @@ pub fn advice_to_allow(principal: &str, rule: &str) -> String {
     format!("{ALLOW} --allow {} {}", shell::word(rule), shell::operand(principal))
 }
 
+fn advice_when_full(reason: Option<&ErrorReason>) -> String {
+    let raise = |log: &str| {
+        format!(
+            "raise the limit with quorate log retention --update --max-records N {log} (or --max-bytes)"
+        )
+    };
+    match reason {
+        Some(ErrorReason::FullQueue(log)) => {
+            let log = shell::operand(log);
+            format!(
+                "quorate cursor list {log} shows which cursor keeps it full; or {}",
+                raise(&log)
+            )
+        }
+        Some(ErrorReason::FullLog(log)) => {
+            format!("{}; a queue also needs --trim-acknowledged", raise(&shell::operand(log)))
+        }
+        // Releases before 0.10.0 give no reason.
+        _ => raise("LOG"),
+    }
+}
+
 /// What the user can do; `None` if the message is enough.
 fn advice(error: &Error) -> Option<String> {
     if error.is_wrong_cluster() {
@@ -139,7 +161,7 @@ fn advice(error: &Error) -> Option<String> {
         ),
         ErrorKind::KeyMismatch => match error.key_offset() {
             Some(offset) => format!(
-                "read the key's row with quorate get, and use --if-offset {offset} if the change is still right"
+                "read the key's row with quorate get TABLE KEY, and use --if-offset {offset} if the change is still right"
             ),
             None => "the key has no row; to create one, use quorate put with --if-absent".into(),
         },
@@ -185,11 +207,7 @@ fn advice(error: &Error) -> Option<String> {
         },
         ErrorKind::Corrupt => "quorate verify --deep shows which replicas are damaged. Nodes repair themselves from any intact \
              copy, so start those that are down, and don't remove or rebuild any".into(),
-        ErrorKind::LogFull => {
-            "raise the limit with quorate log retention LOG --update --max-records N (or --max-bytes); a queue \
-             also needs --trim-acknowledged, and quorate cursor list LOG shows which cursor keeps it full"
-                .into()
-        }
+        ErrorKind::LogFull => advice_when_full(error.reason()),
         ErrorKind::ReadOnly if error.is_retryable() => {
             "quorate mirror status shows which site writes; repeat a switch that was interrupted".into()
         }

@@ -146,7 +146,13 @@ fn changing_the_defaults_needs_a_permission() {
     assert_eq!(application.settings("t"), "retention.bytes=80000");
     let created = cluster.quorate(&["topic", "create", "plain"]);
     let note = String::from_utf8_lossy(&created.stderr);
-    assert!(note.contains("defaults (log.retention.bytes=80000, num.partitions=2)"), "{note}");
+    assert!(note.contains("defaults (2 partitions, retention.bytes=80000)"), "{note}");
+    assert_eq!(cluster.json(&["topic", "describe", "plain"])["settings"], serde_json::json!({}));
+    cluster.ok(&["topic", "create", "asked", "--with-defaults", "--max-age", "1s"]);
+    let asked = cluster.json(&["topic", "describe", "asked"]);
+    assert_eq!(asked["partition_count"], 2);
+    let settings = serde_json::json!({"retention.bytes": "80000", "retention.ms": "1000"});
+    assert_eq!(asked["settings"], settings);
     assert_eq!(user("narrow", "read,create:u").count("u", true), Err(UnknownTopicOrPartition));
     cluster.wait("the reason", |_| gateway.process.output().unwrap().contains("create on u/#"));
 }

@@ -8,7 +8,7 @@ use quorate_kit::{
     findings::{Report, some_of},
     shell,
 };
-use quorate_proto::cursors::is_retry_page;
+use quorate_proto::reserved::{PROGRESS_CURSOR_PREFIX, is_retry_page};
 use quorate_proto::{
     patterns::{self, Incomplete},
     topics::{self, Mark},
@@ -19,9 +19,6 @@ use super::{
     Checks, Side, if_allowed,
 };
 use crate::{Result, topics::name_topics};
-
-/// Cursors with this prefix record a writer's progress, and hold no queue.
-const PROGRESS_PREFIX: &str = "_progress.";
 
 /// Reads from the archive that are tried at once. Outside a drill, no more are tried.
 const PROBES: usize = 16;
@@ -222,7 +219,7 @@ impl Checks<'_> {
             }
             let original = self.source.as_ref().and_then(|source| source.logs.get(name));
             let is_consumer =
-                |name: &str| !name.starts_with(PROGRESS_PREFIX) && !is_retry_page(name);
+                |name: &str| !name.starts_with(PROGRESS_CURSOR_PREFIX) && !is_retry_page(name);
             for cursor in copy.cursors.values().filter(|cursor| is_consumer(&cursor.name)) {
                 let why = match original {
                     Some(log) if !log.cursors.contains_key(&cursor.name) => {

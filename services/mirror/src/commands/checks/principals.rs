@@ -9,13 +9,13 @@ use quorate_kit::{
     output::units,
     shell,
 };
-use quorate_proto::patterns;
+use quorate_proto::{
+    patterns,
+    reserved::{BROKERS_LOG, KAFKA_LOG_PREFIX},
+};
 
 use super::{Checks, Side, if_allowed};
 use crate::{Result, site::Site};
-
-/// A Kafka gateway needs this log at whichever site writes.
-const BROKERS_LOG: &str = "_kafka/brokers";
 
 /// A runner's token is reported this long before it expires.
 const EXPIRY_WARNING_MS: u64 = 14 * 24 * 3_600_000;
@@ -51,7 +51,8 @@ fn needs<'a>(principal: &'a Principal, source: &'a Side<'_>) -> Vec<Need<'a>> {
         let stem = rule.logs.trim_end_matches("/#").trim_end_matches('*');
         let names = source.logs.range(stem.to_owned()..).map(|(name, _)| name.as_str());
         let names = names.take_while(|name| name.starts_with(stem));
-        let of_gateway = stem.starts_with("_kafka/").then_some(BROKERS_LOG);
+        // A Kafka gateway needs this log at whichever site writes.
+        let of_gateway = stem.starts_with(KAFKA_LOG_PREFIX).then_some(BROKERS_LOG);
         for log in names.chain(of_gateway).filter(|name| patterns::matches(&rule.logs, name)) {
             let actions = rule.actions.iter().map(String::as_str);
             needs.extend(

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate_client::{LogInfo, copy::CursorState};
-use quorate_proto::cursors::is_retry_page;
+use quorate_proto::reserved::is_retry_page;
 use quorate_proto::v1::{Cleanup, CleanupPolicy, TableLimits};
 
 use super::{

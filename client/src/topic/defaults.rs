@@ -1,11 +1,16 @@
-//! The brokers' settings that can be changed: their names and values, and what they give a topic. No I/O.
+//! The cluster's defaults for new topics: the settings of Kafka's brokers that can be changed.
+//!
+//! They may delete records, so they apply only to a topic whose creator has asked for them.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_client::topic::{
-    Change, Edit, MAX_PARTITIONS, Operation, Settings, TopicError,
-    settings::{self, DEFINITIONS, Definition, Kind},
+use quorate_proto::reserved::{BROKERS_LOG, DEFAULT_ATTRIBUTE_PREFIX};
+
+use super::{
+    Change, Edit, MAX_PARTITIONS, Operation, Pending, Settings, TopicError, Topics, logs,
+    settings::{self, DEFINITIONS, Definition, Kind, invalid},
 };
+use crate::{LogInfo, attributes_of};
 
 const AUTO_CREATE: &str = "auto.create.topics.enable";
 const PARTITIONS: &str = "num.partitions";
@@ -37,23 +42,25 @@ const FOR_TOPICS: &[(&str, &str)] = &[
     ("min.insync.replicas", "min.insync.replicas"),
 ];
 
-/// A setting as DescribeConfigs reports it.
-pub(in crate::topics) struct Described {
+/// A setting, from [`Defaults::describe`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct DescribedDefault {
+    /// The brokers' name for it.
     pub name: &'static str,
+    /// The values that it takes.
     pub kind: Kind,
+    /// Its value unless it is given one.
     pub default: &'static str,
+    /// The real value, if it was given one.
     pub given: Option<String>,
 }
 
-/// The settings that were given a value for all brokers. Each value is valid.
+/// The settings that were given a value for all brokers; from [`Topics::defaults`]. Each value is valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct BrokerSettings {
+pub struct Defaults {
     own: BTreeMap<&'static str, String>,
     for_topics: Settings,
-}
-
-fn invalid(message: String) -> TopicError {
-    TopicError::InvalidSetting(message)
 }
 
 fn unknown(name: &str) -> TopicError {
@@ -79,11 +86,39 @@ fn parse_own((name, kind, _): &Definition, value: &str) -> Result<String, TopicE
     parsed.ok_or_else(|| invalid(format!("{name} must be {expected}, but is \"{value:.100}\"")))
 }
 
-impl BrokerSettings {
-    /// Leaves out what this release can't have stored, and returns the reason for each such setting.
-    pub(super) fn stored<'a, 'b>(
-        stored: impl Iterator<Item = (&'a str, &'b str)>,
-    ) -> (Self, Vec<TopicError>) {
+impl Topics {
+    /// Returns the defaults that Kafka's gateways give new topics. [`Self::create`] doesn't apply them by itself.
+    ///
+    /// ```no_run
+    /// # use quorate_client::topic::{Topic, TopicError, Topics};
+    /// # async fn create(topics: Topics) -> Result<(), TopicError> {
+    /// let defaults = topics.defaults().await?;
+    /// topics.create(&Topic::new("orders", defaults.partitions(), defaults.for_topics().clone())).await
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// The log `_kafka/brokers`, which has them, can't be described. That needs the permission `view`.
+    pub fn defaults(&self) -> Pending<'_, Defaults> {
+        Box::pin(async move {
+            let log = logs::describe(&self.client, BROKERS_LOG).await?;
+            Ok(log.map(|log| Defaults::of(&log).0).unwrap_or_default())
+        })
+    }
+}
+
+impl Defaults {
+    /// The defaults in the attributes of the log `_kafka/brokers`. Leaves out what this release can't have stored, and
+    /// returns the reason for each such setting.
+    #[must_use]
+    pub fn of(brokers: &LogInfo) -> (Self, Vec<TopicError>) {
+        let (attributes, _) = attributes_of(brokers);
+        Self::stored(attributes.iter().filter_map(|(name, value)| {
+            Some((name.strip_prefix(DEFAULT_ATTRIBUTE_PREFIX)?, value.as_str()))
+        }))
+    }
+
+    fn stored<'a, 'b>(stored: impl Iterator<Item = (&'a str, &'b str)>) -> (Self, Vec<TopicError>) {
         let mut settings = Self::default();
         let mut ignored = Vec::new();
         for (name, value) in stored {
@@ -95,7 +130,7 @@ impl BrokerSettings {
     }
 
     /// The brokers' names of the given settings, and their values.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let own = self.own.iter().map(|(name, value)| (*name, value.as_str()));
         let for_topics = FOR_TOPICS
             .iter()
@@ -104,21 +139,29 @@ impl BrokerSettings {
     }
 
     /// Every setting, with its real value.
-    pub(in crate::topics) fn describe(&self) -> Vec<Described> {
+    pub fn describe(&self) -> Vec<DescribedDefault> {
         let real = self.for_topics.clone().real();
         let own = OWN.iter().map(|&(name, kind, default)| {
             let given = self.own.get(name).cloned();
-            Described { name, kind, default, given }
+            DescribedDefault { name, kind, default, given }
         });
         let for_topics = DEFINITIONS.iter().filter_map(|&(setting, kind, default)| {
             let (name, _) = FOR_TOPICS.iter().find(|(_, of_topic)| *of_topic == setting)?;
-            Some(Described { name, kind, default, given: real.given(setting).map(str::to_owned) })
+            Some(DescribedDefault {
+                name,
+                kind,
+                default,
+                given: real.given(setting).map(str::to_owned),
+            })
         });
         own.chain(for_topics).collect()
     }
 
     /// The settings after the change.
-    pub(super) fn changed(&self, change: &Change) -> Result<Self, TopicError> {
+    ///
+    /// # Errors
+    /// [`TopicError::InvalidSetting`]
+    pub fn changed(&self, change: &Change) -> Result<Self, TopicError> {
         let mut changed = if change.replaces { Self::default() } else { self.clone() };
         for Edit { name, operation } in &change.edits {
             changed.edit(name, operation)?;
@@ -155,14 +198,17 @@ impl BrokerSettings {
         value.parse().ok().expect("values are checked when they are set")
     }
 
+    /// Whether a request of Kafka's clients for a missing topic creates it.
     pub fn creates_topics(&self) -> bool {
         self.own_value(AUTO_CREATE)
     }
 
+    /// The number of partitions of a new topic.
     pub fn partitions(&self) -> u32 {
         self.own_value(PARTITIONS)
     }
 
+    /// How long one of Kafka's consumer groups keeps its offsets without members.
     pub fn offsets_retention(&self) -> Duration {
         Duration::from_secs(60 * self.own_value::<u64>(OFFSETS_RETENTION_MINUTES))
     }
@@ -196,19 +242,19 @@ mod tests {
 
     use super::*;
 
-    fn with(name: &str, value: &str) -> Result<BrokerSettings, TopicError> {
+    fn with(name: &str, value: &str) -> Result<Defaults, TopicError> {
         let edit = Edit { name: name.to_owned(), operation: Operation::Set(value.to_owned()) };
-        BrokerSettings::default().changed(&Change { replaces: false, edits: vec![edit] })
+        Defaults::default().changed(&Change { replaces: false, edits: vec![edit] })
     }
 
     fn names() -> Vec<&'static str> {
-        BrokerSettings::default().describe().iter().map(|setting| setting.name).collect()
+        Defaults::default().describe().iter().map(|setting| setting.name).collect()
     }
 
     #[test]
     fn every_setting_is_described_and_accepts_its_default() {
         assert_eq!(names().len(), OWN.len() + FOR_TOPICS.len());
-        for Described { name, default, .. } in BrokerSettings::default().describe() {
+        for DescribedDefault { name, default, .. } in Defaults::default().describe() {
             assert_eq!(with(name, default).unwrap().iter().collect::<Vec<_>>(), [(name, default)]);
         }
     }
@@ -239,7 +285,7 @@ mod tests {
             value in " ?[-+]?[0-9]{0,20}|(?i:true|false)|((compact|delete| ),?){0,3}|\\PC{0,20}",
         ) {
             let settings = with(name, &value).unwrap_or_default();
-            let (stored, ignored) = BrokerSettings::stored(settings.iter());
+            let (stored, ignored) = Defaults::stored(settings.iter());
             assert!(ignored.is_empty(), "{ignored:?}");
             prop_assert_eq!(&stored, &settings);
             prop_assert!((1..=MAX_PARTITIONS).contains(&settings.partitions()));
