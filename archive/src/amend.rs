@@ -3,7 +3,7 @@
 use quorate_proto::patterns;
 use serde::{Deserialize, Serialize};
 
-use crate::{Archive, FORMAT, Manifest, Result, layout};
+use crate::{Archive, Manifest, Result, THIRD_FORMAT, layout};
 
 /// A cluster that wrote an archive before another one adopted it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,7 +61,7 @@ impl Archive {
         if !manifest.excluded.iter().all(stays) {
             manifest.first_chain = Some(self.newest_chain_number().await? + 1);
         }
-        self.replace_manifest(&Manifest { format: FORMAT, excluded, ..manifest }).await
+        self.replace_manifest(&Manifest { format: THIRD_FORMAT, excluded, ..manifest }).await
     }
 
     /// Makes this the archive of another cluster, which continues it with a new chain. The format
@@ -75,7 +75,7 @@ impl Archive {
             last_chain,
         });
         manifest.first_chain = Some(last_chain + 1);
-        self.replace_manifest(&Manifest { format: FORMAT, ..manifest }).await
+        self.replace_manifest(&Manifest { format: THIRD_FORMAT, ..manifest }).await
     }
 
     async fn newest_chain_number(&self) -> Result<u64> {

@@ -6,7 +6,7 @@ use quorate_proto::v1::StoredBatch;
 use sha2::{Digest, Sha256};
 
 use crate::{
-    FIRST_FORMAT, FORMAT, TABLE_FORMAT,
+    FIRST_FORMAT, FORMAT, TABLE_FORMAT, THIRD_FORMAT,
     format::{Batches, Block, LogDelta},
 };
 
@@ -25,15 +25,14 @@ pub(crate) fn sha256(bytes: &[u8]) -> Bytes {
 
 /// The lowest format that can describe these logs.
 pub(crate) fn format_for(logs: &[LogDelta]) -> u32 {
-    if logs.iter().any(|log| !log.inherited.is_empty()) {
-        return FORMAT;
-    }
+    let has_inherited = logs.iter().any(|log| !log.inherited.is_empty());
     let formats = logs.iter().filter_map(LogDelta::info).map(|info| match info.table {
-        Some(_) if info.has_ttl() => FORMAT,
+        Some(_) if info.schedule_target().is_some() => FORMAT,
+        Some(_) if info.has_ttl() => THIRD_FORMAT,
         Some(_) => TABLE_FORMAT,
         None => FIRST_FORMAT,
     });
-    formats.max().unwrap_or(FIRST_FORMAT)
+    formats.fold(if has_inherited { THIRD_FORMAT } else { FIRST_FORMAT }, u32::max)
 }
 
 /// An object and its hash.

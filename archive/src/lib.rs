@@ -77,8 +77,10 @@ pub mod format {
 }
 
 /// The newest version of the stored format. Only objects that an older reader would misread need
-/// it: those with rows that expire, inherited records, excluded logs or a former cluster.
-pub const FORMAT: u32 = 3;
+/// it: those that describe a schedule.
+pub const FORMAT: u32 = 4;
+/// The version of objects with rows that expire, inherited records, excluded logs or a former cluster.
+const THIRD_FORMAT: u32 = 3;
 /// The version of objects that describe other tables, which an older reader would take for logs.
 const TABLE_FORMAT: u32 = 2;
 /// The version of all other objects.

@@ -153,6 +153,16 @@ groups:
             `quorate status` names the clock, and says whether records get wrong dates. See
             docs/reference/clocks.md#when-clocks-are-wrong.
 
+      - alert: QuorateScheduleBlocked
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="schedule_blocked"}[2m])) == 1
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: Scheduled records are due, but their log can't take them
+          description: >-
+            `quorate status` names the schedule and the cause. See
+            docs/applications/scheduled.md#when-the-log-cant-take-them.
+
       # The leader knows how far each replica's log matches its own, and which replicas vote.
       - alert: QuorateNoSpareNode
         expr: |

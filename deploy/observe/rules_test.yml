@@ -243,6 +243,16 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateClockWrong",alertstate="firing",cluster="one",severity="warn"}', value: 1}
 
+  - name: scheduled records stay overdue
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="schedule_blocked"}', values: '1x40'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateScheduleBlocked",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+
   - name: a cluster of one node never has a spare one, and that is no news
     interval: 15s
     input_series:

@@ -1,6 +1,7 @@
 //! The patterns that select logs for archives, restores and links, and how they relate to topics.
 //!
 //! A pattern is a name, a prefix followed by `*`, or `T/#` for the log `T` and its partitions.
+//! A pattern that selects a log also selects its schedule.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,11 +39,18 @@ pub fn matches(pattern: &str, log: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == log, |prefix| log.starts_with(prefix))
 }
 
+/// Like [`matches`], also for a schedule whose target matches.
+#[must_use]
+pub fn includes(pattern: &str, log: &LogInfo) -> bool {
+    matches(pattern, &log.name) || log.schedule_target().is_some_and(|it| matches(pattern, it))
+}
+
 /// Whether `pattern` selects this log.
 #[must_use]
 pub fn selects(pattern: &str, log: &LogInfo) -> bool {
     let needs_mark = topic_in(pattern).is_some_and(|topic| topic != log.name);
-    matches(pattern, &log.name) && (!needs_mark || Mark::of(log).is_some())
+    let is_exempt = Mark::of(log).is_some() || log.schedule_target().is_some();
+    includes(pattern, log) && (!needs_mark || is_exempt)
 }
 
 /// The topics of which `pattern` may select only a part.

@@ -31,6 +31,7 @@
 //! | `lost` | placeholders for records without an intact copy |
 //! | `cursor` | named positions in a log, and the workers' claims |
 //! | `table` | the latest record of each key, and conditions on it |
+//! | `schedule` | tables whose rows are appended to another log when they are due |
 //! | `access` | principals and permissions |
 //! | `copy` | logs that are copied from elsewhere, as in a restore |
 //! | `archive` | archivers' reports, and which logs are read from an archive |
@@ -72,6 +73,7 @@ pub mod record_times;
 pub mod retention;
 #[cfg(feature = "rocksdb")]
 pub mod rocks;
+pub mod schedule;
 pub mod split;
 pub mod store;
 pub mod table;

@@ -245,6 +245,16 @@ limits! {
     /// Such a step also ends when the keys that it deletes have this many bytes.
     Replicated REMOVAL_KEY_BYTES: usize = 128 * 1024;
 
+    /// A step that delivers scheduled records also ends before they exceed this many bytes.
+    Replicated DELIVERY_BYTES: usize = 1024 * 1024;
+
+    /// Longest key of a scheduled record, bytes. The key travels in a header, which could be longer.
+    Replicated MAX_SCHEDULED_KEY_BYTES: usize = 64 * 1024;
+
+    /// How long a schedule without retention of its own keeps its history, milliseconds. Records that
+    /// wait stay for any time.
+    Replicated SCHEDULE_HISTORY_MS: u64 = 3_600_000;
+
     /// Most keys of one `GetKeys`, and most keys and prefixes of a tail's filter.
     Edge MAX_KEYS_PER_READ as "keys": usize = 1000;
 

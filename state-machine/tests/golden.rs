@@ -52,7 +52,7 @@ fn scripts_print_what_they_did() {
     assert!(unknown.is_empty(), "{unknown:?} should be in EVERY_OUTCOME");
 }
 
-const EVERY_OUTCOME: [&str; 42] = [
+const EVERY_OUTCOME: [&str; 44] = [
     "Appended",
     "Created",
     "Deleted",
@@ -95,4 +95,6 @@ const EVERY_OUTCOME: [&str; 42] = [
     "REFUSED AckRepeated",
     "REFUSED CursorUse",
     "REFUSED NoRoom",
+    "RowsRemoved",
+    "REFUSED Schedule",
 ];

@@ -26,6 +26,7 @@ mod retries;
 mod rocks;
 mod rocks_model;
 mod row_removal;
+mod schedules;
 mod script;
 mod size_limits;
 mod skips;

@@ -39,11 +39,11 @@ pub(super) struct Record {
 #[derive(Clone, PartialEq, Message)]
 pub(super) struct Header {
     #[prost(string, tag = "1")]
-    key: String,
+    pub(super) key: String,
     #[prost(bytes = "vec", tag = "2")]
-    value: Vec<u8>,
+    pub(super) value: Vec<u8>,
     #[prost(bool, tag = "3")]
-    null_value: bool,
+    pub(super) null_value: bool,
 }
 
 /// Mostly short, but sometimes close to a length at which the length prefix gets longer.

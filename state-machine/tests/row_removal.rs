@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use proptest::{collection::vec, option, prelude::*, sample::select};
 use prost::Message;
 use quorate_state_machine::{
+    clock::Stamp,
     command::*,
     keys,
     level::FormatLevel,
@@ -67,7 +68,8 @@ fn removed(accepted: Accepted) -> RemovedRows {
 }
 
 fn is_due(group: &Group, wall: u64) -> bool {
-    !group.state.reader().unwrap().tables_due(TimestampMs(wall), 10).unwrap().is_empty()
+    let stamp = Stamp { time: TimestampMs(wall), tenure: None, trust: None };
+    !group.state.reader().unwrap().expiries(stamp.time, stamp, 10).unwrap().ready.is_empty()
 }
 
 /// Does what a leader does, and returns the number of rows that each step has deleted.

@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_proto::{copy::v1::CopyResponse, v1::StoredBatch};
 use tokio::sync::mpsc;
 
-use super::{CopyRequest, MAX_REQUEST_BYTES, expiry, export::answer};
+use super::{CopyRequest, MAX_REQUEST_BYTES, expiry, export::answer, schedules};
 use crate::{
     call::Call,
     client::Client,
@@ -38,6 +38,8 @@ pub struct Copier {
     log_index: u64,
     /// A table with a time to live that was sent. From then on, each stream begins with a check.
     expiring: Option<String>,
+    /// The same for a schedule.
+    schedule: Option<String>,
     /// The node of the latest stream, if it accepted packed batches.
     accepting: Option<Endpoint>,
 }
@@ -102,6 +104,7 @@ impl Client {
             route: None,
             log_index: 0,
             expiring: None,
+            schedule: None,
             accepting: None,
         }
     }
@@ -129,6 +132,12 @@ impl Copier {
         {
             self.flush().await?;
             self.expiring = Some(table.clone());
+        }
+        if self.schedule.is_none()
+            && let Some(schedule) = schedules::first_in(&request)
+        {
+            self.flush().await?;
+            self.schedule = Some(schedule.clone());
         }
         if let Some(stream) = &self.stream {
             stream.send(&request)?;
@@ -183,11 +192,15 @@ impl Copier {
             let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
                 let oldest = oldest.clone();
                 let expiring = self.expiring.clone();
+                let schedule = self.schedule.clone();
                 let try_packed = self.accepting.as_ref() == Some(&to)
                     && batches(&oldest).any(|batch| batch.packed.is_some());
                 async move {
                     if let Some(table) = &expiring {
                         expiry::check_support(&*transport, &to, table, timeout).await?;
+                    }
+                    if let Some(schedule) = &schedule {
+                        schedules::check_support(&*transport, &to, schedule, timeout).await?;
                     }
                     if try_packed {
                         match Stream::open(&*transport, to.clone(), oldest.clone(), timeout).await {

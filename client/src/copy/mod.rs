@@ -8,6 +8,7 @@ mod copier_tests;
 mod expiry;
 mod export;
 mod links;
+mod schedules;
 
 pub use quorate_proto::{
     admin::v1::{LinkContact, LinkNotice, LinkRole, LinkStatus, RunnerStatus},
@@ -40,7 +41,7 @@ use crate::{
 pub const MAX_REQUEST_BYTES: usize = MAX_BATCH_BYTES + 256 * 1024;
 
 /// The highest format level whose fields this release passes on in a copy.
-pub const FORMAT_LEVEL: u32 = 14;
+pub const FORMAT_LEVEL: u32 = 15;
 
 /// The name under which a group's leader is remembered. No log has it.
 fn route_to(group: u32) -> String {

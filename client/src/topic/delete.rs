@@ -1,12 +1,15 @@
 //! Deleting topics.
 
 use futures::{StreamExt, TryStreamExt, stream};
-use quorate_proto::topics::Mark;
+use quorate_proto::{
+    route::routing_key,
+    topics::{Mark, split_name},
+};
 
 use super::{
     Pending, Topic, TopicError, Topics, definition::partition_of, logs, permission::Action,
 };
-use crate::LogInfo;
+use crate::{Error, LogInfo};
 
 impl Topics {
     /// Deletes a topic with all its records and cursors, and the partitions that earlier topics of
@@ -53,7 +56,30 @@ impl Topics {
         }
         // Each log is described before it is deleted.
         logs::describe(&self.client, &topic.log_name(topic.partitions - 1)).await?;
-        Ok(())
+        self.check_nothing_scheduled(topic).await
+    }
+
+    /// The cluster refuses to delete a partition for which records wait, but the topic would be
+    /// half deleted by then.
+    async fn check_nothing_scheduled(&self, topic: &Topic) -> Result<(), TopicError> {
+        let name = topic.name();
+        let prefix = if routing_key(name) == name { format!("{{{name}") } else { name.to_owned() };
+        let is_partition = |log: &str| match split_name(log) {
+            Some((of, index)) if of == name => index < topic.partitions,
+            _ => log == name,
+        };
+        let mut schedules = self.logs_below(&prefix).await?.logs;
+        schedules.retain(|log| {
+            log.schedule_target().is_some_and(is_partition)
+                && log.table.is_some_and(|table| table.keys > 0)
+        });
+        let Some(first) = schedules.first() else { return Ok(()) };
+        let records: u64 = schedules.iter().filter_map(|log| Some(log.table?.keys)).sum();
+        Err(TopicError::Cluster(Error::invalid(format!(
+            "the topic {name:?} was not deleted, because scheduled records wait for it ({records}). \
+             To discard them, first delete the schedules of its partitions, such as the log {:?}",
+            first.name
+        ))))
     }
 
     /// Makes the topic unknown to clients before it loses a partition. One log alone is deleted in

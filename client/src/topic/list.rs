@@ -23,7 +23,7 @@ pub struct Listed {
     pub logs: Vec<LogInfo>,
 }
 
-/// Logs, grouped into topics. Internal logs are left out.
+/// Logs, grouped into topics. Internal logs and schedules are left out.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Listing {
@@ -41,7 +41,7 @@ impl Listing {
     /// Groups these logs into topics.
     #[must_use]
     pub fn of(mut logs: Vec<LogInfo>, missing_groups: Vec<u32>) -> Self {
-        logs.retain(|log| !is_internal(&log.name));
+        logs.retain(|log| !is_internal(&log.name) && log.schedule_target().is_none());
         logs.sort_by_cached_key(|log| Mark::of(log).map_or(0, |mark| mark.index));
         let mut topics = BTreeMap::<String, Listed>::new();
         let mut strays = Vec::new();

@@ -34,6 +34,7 @@ Examples:
   quorate delete-key users ada
   quorate delete-key owners printer --if-offset 41
   quorate delete-key sessions --prefix tenant-7/
+  quorate delete-key jobs order-7 --scheduled
 
 It appends a record that removes the key's row, and succeeds even if there is none. The key's \
 earlier records stay in the log until they are trimmed. Conditions work as for quorate put.
@@ -66,6 +67,7 @@ Examples:
   quorate scan users --from ada --to grace
   quorate scan users --keys-only --reverse --limit 1
   quorate scan users --prefix a --follow
+  quorate scan jobs --scheduled
   quorate scan users --output json | quorate append copy --format json
 
 All rows come from one state of the table, sorted by the bytes of their keys. A scan must end \
@@ -107,6 +109,10 @@ pub struct DeleteKeyArgs {
     /// Don't ask before an empty prefix deletes all rows
     #[arg(long, requires = "prefix")]
     pub yes: bool,
+    /// Cancel the scheduled record with the id KEY. The exit code is 6 if none waits, as after its delivery
+    #[arg(long, conflicts_with_all = ["prefix", "if_offset", "if_incarnation", "if_absent"])]
+    #[arg(conflicts_with_all = ["if_present", "headers", "writer_epoch", "partition"])]
+    pub scheduled: bool,
     /// The key, and the conditions.
     #[command(flatten)]
     pub change: ChangeArgs,
@@ -194,6 +200,11 @@ pub struct ScanArgs {
     /// Stop after this many rows; with --follow, changes count too
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
+    /// Print the scheduled records that wait for this log or topic: id, due time, key and value. The
+    /// other options select ids
+    #[arg(long, conflicts_with_all = ["follow", "keys_only", "reverse"])]
+    #[arg(conflicts_with_all = ["consistency", "bookmark", "node", "header"])]
+    pub scheduled: bool,
     /// After the rows, print each change as it arrives
     #[arg(long, conflicts_with_all = ["from", "to"])]
     pub follow: bool,

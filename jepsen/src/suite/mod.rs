@@ -18,6 +18,7 @@ pub mod possible;
 pub mod presets;
 pub mod repeat_command;
 pub mod scenarios;
+mod scheduled_mutants;
 pub mod serve;
 mod settings;
 pub mod store;

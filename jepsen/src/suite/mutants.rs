@@ -158,13 +158,14 @@ impl Hunted {
 
 /// All mutants.
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
-    let of_presets = [
+    let others = [
+        super::scheduled_mutants::MUTANTS,
         presets::installed::MUTANTS,
         presets::archive::MUTANTS,
         presets::sites::MUTANTS,
         presets::scale::MUTANTS,
     ];
-    table::ALL.iter().chain(of_presets.into_iter().flatten())
+    table::ALL.iter().chain(others.into_iter().flatten())
 }
 
 /// The mutants with these names, in the order of the table; all if there are no names.

@@ -123,6 +123,8 @@ pub enum Workload {
     Locks,
     /// Kafka groups that copy a topic in transactions, with workers that abort, crash and get fenced.
     Transactions,
+    /// Records that are scheduled for a log that is often full, some of which are cancelled.
+    Scheduled,
 }
 
 impl Workload {
@@ -171,7 +173,7 @@ impl Workload {
             Self::Sites => return None,
             Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
             // These run next to their own clients, because the checks of every run watch appends.
-            Self::Application | Self::Keys | Self::Locks | Self::Transactions => {
+            Self::Application | Self::Keys | Self::Locks | Self::Transactions | Self::Scheduled => {
                 Mix { producers: 3, readers: 1, ..none }
             }
             Self::Idempotent => Mix { producers: writers, ..none },

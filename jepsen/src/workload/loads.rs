@@ -19,6 +19,7 @@ use super::{
     kinds::{Clients, Workload},
     locks::LocksLoad,
     redrive, retention,
+    scheduled::ScheduledLoad,
     sites::{self, SitesLoad},
     transactions::TransactionsLoad,
 };
@@ -77,6 +78,7 @@ pub struct Loads {
     direct: Mutex<Option<DirectLoad>>,
     keys: Mutex<Option<KeysLoad>>,
     locks: Mutex<Option<LocksLoad>>,
+    scheduled: Mutex<Option<ScheduledLoad>>,
     sites: Mutex<Option<SitesLoad>>,
     transactions: Mutex<Option<TransactionsLoad>>,
 }
@@ -103,6 +105,11 @@ impl Loads {
         let mut locks = None;
         if clients.workload.contains(&Workload::Locks) {
             locks = Some(LocksLoad::start(world, 0, hazards.fast_clocks)?);
+        }
+        let mut scheduled = None;
+        if clients.workload.contains(&Workload::Scheduled) {
+            let has_right_clocks = !hazards.wrong_clocks && !hazards.fast_clocks;
+            scheduled = Some(ScheduledLoad::start(world, has_right_clocks).await?);
         }
         let mut transactions = None;
         if clients.workload.contains(&Workload::Transactions) {
@@ -164,6 +171,7 @@ impl Loads {
             direct: Mutex::new(direct),
             keys: Mutex::new(keys),
             locks: Mutex::new(locks),
+            scheduled: Mutex::new(scheduled),
             sites: Mutex::new(sites),
             transactions: Mutex::new(transactions),
         })
@@ -184,6 +192,9 @@ impl Loads {
         }
         if let Some(locks) = &*self.locks.lock().await {
             locks.until_served().await?;
+        }
+        if let Some(scheduled) = &*self.scheduled.lock().await {
+            scheduled.until_served().await?;
         }
         if let Some(transactions) = &*self.transactions.lock().await {
             transactions.until_served().await?;
@@ -237,6 +248,9 @@ impl Loads {
         if let Some(locks) = &mut *self.locks.lock().await {
             locks.move_to(world, handover.to).await?;
         }
+        if let Some(scheduled) = &mut *self.scheduled.lock().await {
+            scheduled.move_to(world, handover.to, handover.may_lose_since).await?;
+        }
         if let Some(application) = &self.application {
             application.lock().await.move_to(world, handover.to, handover.may_lose_since).await?;
         }
@@ -286,6 +300,9 @@ impl Loads {
         if let Some(application) = &self.application {
             application.lock().await.try_at(world, restored.site, restored.complete_until).await?;
         }
+        if let Some(scheduled) = &*self.scheduled.lock().await {
+            scheduled.try_at(world, restored.site, restored.complete_until).await?;
+        }
         Ok(())
     }
 
@@ -299,6 +316,9 @@ impl Loads {
         }
         if let Some(locks) = self.locks.lock().await.take() {
             locks.stop().await?;
+        }
+        if let Some(scheduled) = self.scheduled.lock().await.take() {
+            scheduled.stop().await?;
         }
         if let Some(direct) = self.direct.lock().await.take() {
             direct.stop().await?;

@@ -32,6 +32,7 @@ mod readers;
 mod recreated;
 mod redrive;
 mod retention;
+pub mod scheduled;
 pub mod sites;
 mod table;
 mod through_sdk;

@@ -199,6 +199,6 @@ fn whole_patterns() -> impl Iterator<Item = String> {
 pub async fn logs(site: &Cluster) -> Result<Vec<LogInfo>> {
     let mut page = site.client()?.list_logs("", 1000, None, &Consistency::linearizable()).await?;
     ensure!(page.next_page.is_none(), "the logs of a run don't fit on one page");
-    page.logs.retain(|log| covers(&log.name));
+    page.logs.retain(|log| covers(log.schedule_target().unwrap_or(&log.name)));
     Ok(page.logs)
 }

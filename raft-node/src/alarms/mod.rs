@@ -9,6 +9,7 @@
 //! - `placement`: zones that are down, and groups that lack voters.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
+//! - `schedules`: scheduled records that their logs can't take.
 //! - `service`: nodes that are unfit to lead, and leaders that commit nothing.
 //! - `transactions`: Kafka's commits that wait.
 //! - `silent`: which nodes don't answer this one.
@@ -24,6 +25,7 @@ pub mod leaders;
 pub mod links;
 pub mod placement;
 pub mod rules;
+mod schedules;
 mod service;
 pub mod silent;
 mod transactions;
@@ -130,6 +132,7 @@ struct FromDisk {
     links: Vec<Link>,
     wrong_dates: Option<(About, String)>,
     waiting_commits: Vec<(About, String)>,
+    blocked_schedules: Vec<(About, String)>,
 }
 
 /// One per node.
@@ -183,15 +186,17 @@ impl Monitor {
         let this = self.clone();
         let read = move || {
             let now_ms = this.sources.clock.wall_ms();
+            let stamps = (this.sources.stamps)();
             FromDisk {
                 volume: Volume::of(&this.sources.data_dir).ok(),
                 archives: archives::on_leader(&this.sources.first, now_ms),
                 links: this.links(),
-                wrong_dates: clocks::of_groups(&(this.sources.stamps)()),
+                wrong_dates: clocks::of_groups(&stamps),
+                blocked_schedules: schedules::blocked(&stamps),
                 waiting_commits: this.commits.lock().waiting(&this.sources.group_of, now_ms),
             }
         };
-        let FromDisk { volume, archives, links, wrong_dates, waiting_commits } =
+        let FromDisk { volume, archives, links, wrong_dates, waiting_commits, blocked_schedules } =
             self.sources.disks.ask(read).await.unwrap_or_default();
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
@@ -200,6 +205,7 @@ impl Monitor {
         history.add(now_ms, runtime::now(), totals);
         let mut service = self.service(committed);
         service.extend(waiting_commits);
+        service.extend(blocked_schedules);
         let facts = Facts {
             service,
             groups: (self.sources.groups)()

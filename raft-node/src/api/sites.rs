@@ -57,8 +57,10 @@ pub(super) fn check_linked(
     group: &Group,
     log: Option<&LogName>,
 ) -> Result<(), ApiError> {
-    let joins =
-        |link: &Link| link.peer == cluster && log.is_some_and(|log| link.key.covers(log.as_str()));
+    let level = group.state().level();
+    let joins = |link: &Link| {
+        link.peer == cluster && log.is_some_and(|log| link.key.may_include(log.as_str(), level))
+    };
     let links = group.view()?.links()?;
     if links.iter().any(joins) {
         return Ok(());

@@ -29,6 +29,7 @@ pub(super) async fn needs_level(
     limits: Limits,
 ) -> Result<(), ApiError> {
     let what = match limits {
+        Limits { schedule: true, .. } => "a schedule",
         Limits { cleanup: Some(_), .. } => "a cleanup policy",
         Limits { default_ttl_ms: Some(_), .. } => "a time to live",
         _ => "a table",
@@ -65,7 +66,13 @@ pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {
     let keep_deletions_ms = wire.keep_deletions_ms.unwrap_or(Limits::default().keep_deletions_ms);
     let default_ttl_ms = wire.default_ttl_ms.filter(|ms| *ms > 0);
     let cleanup = wire.cleanup.map(cleanup::from_wire).transpose()?;
-    Ok(Limits { max_bytes: wire.max_bytes, keep_deletions_ms, default_ttl_ms, cleanup })
+    let schedule = wire.schedule;
+    if schedule && (default_ttl_ms.is_some() || cleanup.is_some()) {
+        return Err(ApiError::invalid(
+            "a schedule can't have a default time to live or a cleanup policy",
+        ));
+    }
+    Ok(Limits { max_bytes: wire.max_bytes, keep_deletions_ms, default_ttl_ms, cleanup, schedule })
 }
 
 pub(super) fn info(table: &Table, expiry_off: bool) -> wire::TableInfo {
@@ -76,6 +83,7 @@ pub(super) fn info(table: &Table, expiry_off: bool) -> wire::TableInfo {
         keep_deletions_ms,
         default_ttl_ms: limits.default_ttl_ms,
         cleanup: limits.cleanup.map(cleanup::to_wire),
+        schedule: limits.schedule,
     });
     wire::TableInfo {
         keys,
@@ -152,7 +160,7 @@ pub(super) async fn set_limits(
     deadline: Deadline,
 ) -> Result<wire::SetTableLimitsResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let limits = request.limits.unwrap_or_default();
+    let limits = wire::TableLimits { schedule: false, ..request.limits.unwrap_or_default() };
     // In this command, 0 differs from none.
     let limits =
         Limits { default_ttl_ms: limits.default_ttl_ms, cleanup: None, ..limits_of(limits)? };

@@ -196,7 +196,12 @@ impl TailCache {
                     Accepted::RowsRemoved(removed) => std::slice::from_ref(&removed.deletions),
                     _ => &[],
                 };
-                for part in parts.iter().filter(|part| !part.deduplicated && part.records() > 0) {
+                let delivered = match accepted {
+                    Accepted::RowsRemoved(removed) => removed.delivered.as_ref(),
+                    _ => None,
+                };
+                let parts = parts.iter().chain(delivered);
+                for part in parts.filter(|part| !part.deduplicated && part.records() > 0) {
                     let (log, batch) = batches.next().expect("apply writes each appended part");
                     assert_eq!(
                         (log, batch.first_offset),
@@ -227,10 +232,12 @@ impl TailCache {
                         inner.changed(*log);
                         inner.forget(*log);
                     }
-                    Accepted::Deleted(_) if planted::is("delete_forgets_recent") => {}
-                    Accepted::Deleted(log) => {
-                        inner.changed(*log);
-                        inner.forget(*log);
+                    Accepted::Deleted(..) if planted::is("delete_forgets_recent") => {}
+                    Accepted::Deleted(log, schedule) => {
+                        for log in [log].into_iter().chain(schedule) {
+                            inner.changed(*log);
+                            inner.forget(*log);
+                        }
                     }
                     _ => {}
                 }

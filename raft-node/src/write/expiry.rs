@@ -1,5 +1,6 @@
 //! Proposes the expiry of rows. The replicated state lists the tables that are due, and apply decides
-//! which of their rows have expired.
+//! which of their rows have expired. Nothing is proposed for a schedule whose target would refuse the
+//! step: it is checked again in the next pass, and `alarms::schedules` reports it.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +8,7 @@ use quorate_state_machine::{
     command::{Command, ExpireRows},
     limits::REMOVAL_KEY_BYTES,
     outcome::Accepted,
-    types::LogName,
+    read::DueTable,
     view::ViewError,
 };
 
@@ -59,23 +60,23 @@ impl Expirer {
         }
     }
 
-    async fn due(&self) -> Result<Vec<LogName>, ViewError> {
+    async fn due(&self) -> Result<Vec<DueTable>, ViewError> {
         if self.group.role() != Role::Leader {
             return Ok(Vec::new());
         }
         let view = self.group.view()?;
         let until = self.stamps.date(&view);
-        let due = runtime::blocking(move || view.tables_due(until, PASS)).await?;
-        Ok(due.into_iter().map(|(_, name, _)| name).collect())
+        let stamp = self.stamps.now();
+        Ok(runtime::blocking(move || view.expiries(until, stamp, PASS)).await?.ready)
     }
 
     /// Takes one step for each table, and returns whether expired rows are left. A table stays due if
     /// its step is not admitted or the leadership is lost.
-    async fn expire(&self, tables: &[LogName]) -> bool {
+    async fn expire(&self, tables: &[DueTable]) -> bool {
         let mut answers = Vec::new();
-        for name in tables {
+        for DueTable { name, is_schedule } in tables {
             let has_space = self.disk.check(&self.group).is_ok()
-                || self.disk.admit_deletions(&self.group, REMOVAL_KEY_BYTES as u64);
+                || !is_schedule && self.disk.admit_deletions(&self.group, REMOVAL_KEY_BYTES as u64);
             let command = Command::from(ExpireRows { name: name.clone() });
             if has_space && let Ok(permit) = self.admission.admit(command.encoded_len()) {
                 answers.push(self.proposer.submit_chore(command, permit));

@@ -9,6 +9,7 @@ use crate::{
     level::FormatLevel,
     outcome::Refused,
     planted,
+    schedule::target_of,
     types::{LogName, Offset},
     view::{View, ViewError},
 };
@@ -58,6 +59,11 @@ impl<'a> Permission<'a> {
                 false => self.needs.push((Action::Read, Some(log.as_str()))),
             }
         }
+        self
+    }
+
+    pub(crate) fn and(mut self, needs: impl IntoIterator<Item = Need<'a>>) -> Self {
+        self.needs.extend(needs);
         self
     }
 
@@ -174,7 +180,12 @@ fn check_need<V: View>(
     instead: Option<Action>,
     by_link: bool,
 ) -> Result<Option<Refused>, ViewError> {
+    // A link selects a schedule with its target.
+    let target = log.filter(|_| by_link && session.has(FormatLevel::SERVICE)).and_then(target_of);
     let grant = session.principal(name)?.map_or(Grant::No, |principal| {
+        if target.is_some() && principal.may(action, target) {
+            return Grant::Yes;
+        }
         let other = instead.map_or(Grant::No, |action| principal.grant(action, log));
         principal.grant(action, log).max(other)
     });

@@ -12,7 +12,7 @@ use crate::{
     attributes,
     keys::{self, Key},
     mirror::{LinkKey, site_local::is_site_local},
-    topic,
+    schedule, topic,
     types::LogName,
     values::LogMeta,
     view::{View, ViewError},
@@ -73,22 +73,36 @@ impl<V: View> Session<'_, V> {
         Ok(names)
     }
 
-    /// The logs of a link, sorted by name.
+    /// The logs of a link, sorted by name. A schedule belongs to the links of its target.
     pub(crate) fn logs_of(&mut self, link: &LinkKey) -> Result<Vec<(LogName, LogMeta)>, ViewError> {
-        let patterns = link.patterns.iter();
-        let prefixes =
-            patterns.map(|text| text.trim_end_matches('*').trim_end_matches(topic::SUFFIX));
-        let mut names = self.names_around(prefixes)?;
+        let mut prefixes = Vec::new();
+        for pattern in &link.patterns {
+            let prefix = pattern.trim_end_matches('*').trim_end_matches(topic::SUFFIX);
+            prefixes.extend([prefix.to_owned(), format!("{{{prefix}")]);
+        }
+        let mut names = self.names_around(prefixes.iter().map(String::as_str))?;
         let level = self.group.level;
         let mut logs = Vec::new();
-        names.retain(|name| link.covers(name.as_str()) && !is_site_local(level, name.as_str()));
+        names.retain(|name| link.may_include(name.as_str(), level));
         for name in names {
             let Some(log) = self.log(name.as_str())?.cloned() else { continue };
             let is_copy = log.mirroring.copy.as_ref().is_some_and(|copy| copy.link == link.name);
-            if is_copy || link.reserves(name.as_str()) || attributes::is_partition(self, &log)? {
+            let target = schedule::target_of(name.as_str()).filter(|_| log.is_schedule());
+            let mut belongs = false;
+            for selected in [name.as_str()].into_iter().chain(target) {
+                belongs |= link.covers(selected)
+                    && !is_site_local(level, selected)
+                    && (is_copy || link.reserves(selected) || self.is_partition(selected)?);
+            }
+            if belongs {
                 logs.push((name, log));
             }
         }
         Ok(logs)
+    }
+
+    fn is_partition(&mut self, name: &str) -> Result<bool, ViewError> {
+        let log = self.log(name)?.cloned();
+        log.map_or(Ok(false), |log| attributes::is_partition(self, &log))
     }
 }

@@ -10,6 +10,7 @@ use crate::{
     logs,
     outcome::{LogDescription, Refused},
     retention::{AT_ONCE, apply::set_due},
+    schedule,
     types::{Incarnation, LogName},
     view::View,
 };
@@ -56,6 +57,11 @@ impl Replicated for SetAttributes {
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let name = &self.name;
         let mut log = or_refuse!(logs::find(session, name.as_str(), self.incarnation)?);
+        if log.is_schedule()
+            && let Some(refused) = schedule::rules::refuses_attributes(name, &self.attributes)
+        {
+            return Ok(Done::refused(Some(&log), refused));
+        }
         let before = load(session, &log)?.map(|found| found.attributes).unwrap_or_default();
         // A repetition finds its own attributes under the next version, and succeeds.
         if before != self.attributes {

@@ -70,7 +70,7 @@ fn field_len(content: usize) -> usize {
     1 + bits.div_ceil(7).max(1) as usize + content
 }
 
-fn put_prefix(out: &mut BytesMut, tag: u8, mut length: usize) {
+fn put_prefix(out: &mut impl BufMut, tag: u8, mut length: usize) {
     out.put_u8(tag);
     while length >= 0x80 {
         out.put_u8((length & 0x7f) as u8 | 0x80);
@@ -79,12 +79,12 @@ fn put_prefix(out: &mut BytesMut, tag: u8, mut length: usize) {
     out.put_u8(length as u8);
 }
 
-fn put_field(out: &mut BytesMut, tag: u8, content: &[u8]) {
+pub(super) fn put_field(out: &mut impl BufMut, tag: u8, content: &[u8]) {
     put_prefix(out, tag, content.len());
     out.put_slice(content);
 }
 
-fn put_unless_empty(out: &mut BytesMut, tag: u8, content: &[u8]) {
+pub(super) fn put_unless_empty(out: &mut impl BufMut, tag: u8, content: &[u8]) {
     if !content.is_empty() {
         put_field(out, tag, content);
     }

@@ -64,6 +64,20 @@ pub struct Fields {
     pub has_ttl: bool,
 }
 
+impl Fields {
+    /// Those of a batch before its first record is added.
+    pub(crate) fn before_records() -> Self {
+        Self { all_stamped: true, ..Self::default() }
+    }
+
+    pub(crate) fn add(&mut self, record: &RecordView<'_>) {
+        self.latest_ms = self.latest_ms.max(record.timestamp_ms);
+        self.all_stamped &= record.timestamp_ms.is_some();
+        self.has_nulls |= record.has_nulls;
+        self.has_ttl |= record.ttl_ms.is_some();
+    }
+}
+
 /// Whether every record of a serialized batch deletes its key.
 #[must_use]
 pub fn only_deletes(batch: &[u8]) -> bool {
@@ -122,7 +136,7 @@ impl Batch {
             return Err(BatchError::Checksum { expected, actual });
         }
         let (mut count, mut level) = (0, FormatLevel::FIRST);
-        let mut fields = Fields { all_stamped: true, ..Fields::default() };
+        let mut fields = Fields::before_records();
         for record in records(&bytes) {
             let record = record?;
             record.check_limits()?;
@@ -131,10 +145,7 @@ impl Batch {
             if record.has_large_headers() {
                 level = level.max(FormatLevel::SAFEGUARDS);
             }
-            fields.latest_ms = fields.latest_ms.max(record.timestamp_ms);
-            fields.all_stamped &= record.timestamp_ms.is_some();
-            fields.has_nulls |= record.has_nulls;
-            fields.has_ttl |= record.ttl_ms.is_some();
+            fields.add(&record);
             count += 1;
             check_batch_records(count)?;
         }

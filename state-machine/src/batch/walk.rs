@@ -1,6 +1,9 @@
 //! Reads a batch in place.
 
-use super::BatchError;
+use super::{
+    BatchError,
+    encode::{put_field, put_unless_empty},
+};
 use crate::limits::{LimitExceeded, MAX_HEADER_BYTES, MAX_HEADERS, check_record};
 
 /// Tag bytes: field number and wire type LEN. All fields with bytes have these.
@@ -249,6 +252,35 @@ impl<'a> RecordView<'a> {
     #[must_use]
     pub fn headers(&self) -> Headers<'a> {
         Headers { left: self.content }
+    }
+
+    /// The batch of this record with another key, and without its time to live and the headers with
+    /// these names. The record must have a key and a value.
+    pub(crate) fn rekeyed(&self, key: Option<&[u8]>, without_headers: &[&str]) -> Vec<u8> {
+        const CHECKED: &str = "the record has been checked";
+        assert!(self.key.is_some() && !self.deleted, "only a row that exists gets another key");
+        let mut record = Vec::with_capacity(self.content.rest.len());
+        put_unless_empty(&mut record, FIELD_1, self.value);
+        key.into_iter().for_each(|key| put_field(&mut record, FIELD_2, key));
+        let mut timestamp: &[u8] = &[];
+        let mut left = self.content;
+        while !left.rest.is_empty() {
+            let before = left.rest;
+            if left.timestamp().expect(CHECKED).is_some() {
+                timestamp = &before[..before.len() - left.rest.len()];
+            } else if left.ttl().expect(CHECKED).is_none()
+                && let Some((FIELD_3, field)) = left.field().expect(CHECKED)
+            {
+                let ((name, _), _) = header(field).expect(CHECKED);
+                if !without_headers.contains(&name) {
+                    put_field(&mut record, FIELD_3, field.rest);
+                }
+            }
+        }
+        record.extend_from_slice(timestamp);
+        let mut batch = Vec::with_capacity(record.len() + 1 + MAX_LENGTH_BYTES);
+        put_field(&mut batch, FIELD_1, &record);
+        batch
     }
 
     /// Whether releases before 0.9.0 would refuse the record because of its headers.

@@ -20,6 +20,7 @@ use crate::{
     outcome::Appended,
     producers::Counting,
     retention::Retention,
+    schedule,
     table::{Limits, Rows},
     types::{
         Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence, TimestampMs,
@@ -36,7 +37,7 @@ const COPY_KAFKA: u8 = 41;
 /// [`COPY_KAFKA`], with the additional limits after each table. Its records may have their own.
 /// The lineages follow the last log, if there are any.
 const COPY_EXPIRING: u8 = 55;
-/// [`COPY_EXPIRING`], with pages of retries among its cursors.
+/// [`COPY_EXPIRING`], with pages of retries among its cursors, or with a schedule.
 const COPY_RETRIES: u8 = 74;
 
 /// Builds that know only the command's kind can't decode such a form, so no build may.
@@ -413,7 +414,9 @@ impl Replicated for CopyLogs {
 
     fn permission(&self) -> Permission<'_> {
         let logs = self.logs.iter().map(|log| Some(log.name.as_str()));
+        let schedules = self.logs.iter().filter(|log| log.table().is_some_and(|it| it.schedule));
         Permission::all(logs.flat_map(|log| Self::ACTIONS.map(|action| (action, log))))
+            .and(schedules.flat_map(|log| schedule::rules::needs(log.name.as_str())))
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {

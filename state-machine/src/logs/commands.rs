@@ -19,6 +19,7 @@ use crate::{
     outcome::{LogDescription, Refused},
     planted,
     retention::{self, Retention},
+    schedule,
     table::{Limits, Table, compaction},
     types::{Incarnation, LogName, Offset, ReadLevel, WriterEpoch},
     values::LogMeta,
@@ -40,6 +41,8 @@ const CREATE_TABLE: u8 = 37;
 const CREATE_WITH_ATTRIBUTES: u8 = 38;
 /// [`CREATE_TABLE`], followed by the additional limits and optional attributes.
 const CREATE_EXPIRING: u8 = 53;
+/// [`CREATE_EXPIRING`] for a schedule.
+const CREATE_SCHEDULE: u8 = 76;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
 const IF_ABSENT: u8 = 1;
@@ -68,6 +71,12 @@ pub struct CreateLog {
 
 answer!(CreateLog => Created(log: LogDescription, created: bool));
 
+impl CreateLog {
+    fn is_schedule(&self) -> bool {
+        self.table.is_some_and(|limits| limits.schedule)
+    }
+}
+
 impl Replicated for CreateLog {
     const KINDS: Kinds = &[
         (CREATE, FormatLevel::FIRST),
@@ -76,11 +85,13 @@ impl Replicated for CreateLog {
         (CREATE_TABLE, FormatLevel::TABLES),
         (CREATE_WITH_ATTRIBUTES, FormatLevel::KAFKA),
         (CREATE_EXPIRING, FormatLevel::SAFEGUARDS),
+        (CREATE_SCHEDULE, FormatLevel::SERVICE),
     ];
 
     fn encode(&self, out: &mut impl Output) {
-        let expiring = self.table.filter(|limits| limits.level() == FormatLevel::SAFEGUARDS);
+        let expiring = self.table.filter(|limits| limits.level() >= FormatLevel::SAFEGUARDS);
         out.push(match self.retention {
+            _ if self.is_schedule() => CREATE_SCHEDULE,
             _ if expiring.is_some() => CREATE_EXPIRING,
             _ if self.attributes.is_some() => CREATE_WITH_ATTRIBUTES,
             _ if self.table.is_some() => CREATE_TABLE,
@@ -125,6 +136,8 @@ impl Replicated for CreateLog {
             _ => Some(input.read_level()?.ok_or(Malformed("no read level"))?),
         };
         let if_absent = options & IF_ABSENT != 0;
+        let is_schedule = kind == CREATE_SCHEDULE;
+        let kind = if is_schedule { CREATE_EXPIRING } else { kind };
         let retention = match kind {
             CREATE => None,
             CREATE_TABLE | CREATE_WITH_ATTRIBUTES | CREATE_EXPIRING => read_retention(input)?,
@@ -139,6 +152,11 @@ impl Replicated for CreateLog {
         let mut table = is_table.then(|| Limits::read(input)).transpose()?;
         if let Some(limits) = table.as_mut().filter(|_| kind == CREATE_EXPIRING) {
             limits.read_additions(input)?;
+            if limits.schedule != is_schedule {
+                return Err(Malformed(
+                    "a creation whose kind and limits disagree about a schedule",
+                ));
+            }
             has_attributes = input.flag()?;
         }
         let attributes = has_attributes.then(|| Attributes::read(input)).transpose()?;
@@ -147,6 +165,9 @@ impl Replicated for CreateLog {
 
     fn permission(&self) -> Permission<'_> {
         let permission = Permission::on_log(Action::Create, &self.name);
+        if self.is_schedule() {
+            return permission.and(schedule::rules::needs(self.name.as_str()));
+        }
         let is_plain = self.read_level.is_none()
             && self.retention.is_none()
             && self.table.is_none()
@@ -162,7 +183,9 @@ impl Replicated for CreateLog {
         let name = self.name.as_str();
         if let Some(log) = session.log(name)?.cloned() {
             let description = attributes::describe(session, &self.name, &log)?;
-            return Ok(if self.if_absent && (self.table.is_none() || log.table.is_some()) {
+            let is_wanted_kind = (self.table.is_none() || log.table.is_some())
+                && (!self.is_schedule() || log.is_schedule());
+            return Ok(if self.if_absent && is_wanted_kind {
                 retention::lock::note_use(session, name)?;
                 Done::accepted(Some(&log), (description, false))
             } else {
@@ -171,6 +194,14 @@ impl Replicated for CreateLog {
         }
         if let Some(refused) = mirror::reserved(session, name, self.attributes.as_ref())? {
             return Ok(Done::refused(None, refused));
+        }
+        if self.is_schedule() {
+            let attributes = self.attributes.as_ref();
+            let refused =
+                attributes.and_then(|all| schedule::rules::refuses_attributes(&self.name, all));
+            if let Some(refused) = refused.or(schedule::rules::refuses_rows(session, name)?) {
+                return Ok(Done::refused(None, refused));
+            }
         }
         if session.group.logs >= MAX_LOGS_PER_GROUP {
             return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
@@ -211,7 +242,7 @@ impl Replicated for CreateLog {
     }
 }
 
-/// Deletes a log.
+/// Deletes a log, and its schedule if that is empty.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeleteLog {
     pub name: LogName,
@@ -219,7 +250,7 @@ pub struct DeleteLog {
     pub incarnation: Option<Incarnation>,
 }
 
-answer!(DeleteLog => Deleted(incarnation: Incarnation));
+answer!(DeleteLog => Deleted(incarnation: Incarnation, schedule: Option<Incarnation>));
 
 impl Replicated for DeleteLog {
     const KINDS: Kinds = &[(DELETE, FormatLevel::FIRST)];
@@ -244,8 +275,18 @@ impl Replicated for DeleteLog {
         if let Some(refused) = log.mirroring.refusal(name) {
             return Ok(Done::refused(Some(&log), refused));
         }
+        let schedule = match schedule::rules::deleted_with(session, name)? {
+            Ok(schedule) => schedule,
+            // An unfinished restore is abandoned log by log, and its records still have their source.
+            Err(_) if log.copying.is_some() => None,
+            Err(refused) => return Ok(Done::refused(Some(&log), refused)),
+        };
         remove(session, name, &log)?;
-        Ok(Done::accepted(None, log.incarnation))
+        if let Some((name, schedule)) = &schedule {
+            remove(session, name.as_str(), schedule)?;
+        }
+        let schedule = schedule.map(|(_, schedule)| schedule.incarnation);
+        Ok(Done::accepted(None, (log.incarnation, schedule)))
     }
 }
 

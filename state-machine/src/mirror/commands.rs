@@ -21,6 +21,7 @@ use crate::{
     lineage::Lineage,
     outcome::Mirrored,
     retention::Retention,
+    schedule,
     table::{Limits, Rows},
     types::{Incarnation, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
     view::View,
@@ -35,7 +36,8 @@ const MIRROR_KAFKA: u8 = 43;
 /// Each source ends with its [`Handover`] and its lineage, each log with its [`Reshape`], and the
 /// command with its point in the source's history.
 const MIRROR_EXPIRING: u8 = 56;
-/// [`MIRROR_EXPIRING`], with the source's [`Aging`] after each log. Its cursors may be pages of retries.
+/// [`MIRROR_EXPIRING`], with the source's [`Aging`] after each log. Its cursors may be pages of retries,
+/// and its tables may be schedules.
 const MIRROR_AGING: u8 = 68;
 
 /// Applies a source's changes to copies: all of them, or none.
@@ -144,6 +146,11 @@ impl LogUpdate {
         self.source.as_ref()?.table
     }
 
+    /// Whether its source is a schedule.
+    pub(super) fn is_schedule(&self) -> bool {
+        self.table().is_some_and(|limits| limits.schedule)
+    }
+
     fn attributes(&self) -> Option<&Versioned> {
         self.source.as_ref()?.attributes.as_ref()
     }
@@ -153,8 +160,8 @@ impl LogUpdate {
         let leased = self.source.iter().flat_map(|source| source.handover.leases.keys());
         let copied = self.cursors.iter().map(|(name, _)| name);
         let has_pages = copied.chain(&self.deleted_cursors).chain(leased).any(CursorName::is_page);
-        if has_pages || self.source.as_ref().is_some_and(|source| source.aging != Aging::default())
-        {
+        let has_aging = self.source.as_ref().is_some_and(|source| source.aging != Aging::default());
+        if has_pages || has_aging || self.is_schedule() {
             return FormatLevel::SERVICE;
         }
         let has_additions = |source: &SourceLog| {
@@ -326,8 +333,11 @@ impl Replicated for MirrorLogs {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::all(self.logs.iter().map(|log| (Action::Replicate, Some(log.name.as_str()))))
-            .selected_by_a_link()
+        // After a switch, a schedule writes to its target.
+        let schedules = self.logs.iter().filter(|log| log.is_schedule());
+        let targets = schedules.filter_map(|log| schedule::target_of(log.name.as_str()));
+        let names = self.logs.iter().map(|log| log.name.as_str()).chain(targets);
+        Permission::all(names.map(|name| (Action::Replicate, Some(name)))).selected_by_a_link()
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {

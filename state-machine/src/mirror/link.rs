@@ -5,8 +5,9 @@ use crate::{
     codec::{Input, Malformed, Output, put_text, put_varint},
     copy::incarnation_from,
     cursor::CursorName,
+    level::FormatLevel,
     limits::MAX_LINK_PATTERNS,
-    topic,
+    schedule, topic,
     types::{Incarnation, Offset},
 };
 
@@ -89,6 +90,13 @@ impl LinkKey {
     #[must_use]
     pub fn covers(&self, log: &str) -> bool {
         log != AUDIT_LOG && self.patterns.iter().any(|pattern| matches(pattern, log))
+    }
+
+    /// Like [`Self::covers`], also for the names of those logs' schedules.
+    #[must_use]
+    pub fn may_include(&self, log: &str, level: FormatLevel) -> bool {
+        let target = schedule::target_of(log).filter(|_| level >= FormatLevel::SERVICE);
+        self.covers(log) || target.is_some_and(|target| self.covers(target))
     }
 
     /// Whether every log of this name belongs to the link. Under the other names that it covers, only

@@ -15,6 +15,7 @@ use crate::{
     keys::{self, Key},
     level::FormatLevel,
     outcome::Refused,
+    schedule,
     types::{LogIndex, Term, TimestampMs},
     values::GroupMeta,
     view::{View, ViewError},
@@ -95,6 +96,9 @@ pub(crate) fn check<'a, V: View>(
     term: Term,
 ) -> Result<Result<Bounds, Refused>, ViewError> {
     let level = session.group.level;
+    // A schedule belongs to the links of its target.
+    let targets = logs.clone().filter(move |_| level >= FormatLevel::SERVICE);
+    let logs = logs.chain(targets.filter_map(schedule::target_of));
     let logs = logs.filter(move |log| !super::site_local::is_site_local(level, log));
     let unrelated = unrelated(session, logs.clone())?;
     let belongs = |link: &Link, log: &str| {

@@ -134,7 +134,7 @@ pub(super) fn lower_fork<V: View>(
 ) -> Result<bool, ViewError> {
     let Some(name) = session.row(&keys::name(stored))? else { return Ok(false) };
     let name = String::from_utf8_lossy(&name);
-    if !link.key.covers(&name) || !session.group.owns(&name) {
+    if !link.key.may_include(&name, session.group.level) || !session.group.owns(&name) {
         return Ok(false);
     }
     let Some(mut log) = session.log(&name)?.cloned() else { return Ok(false) };

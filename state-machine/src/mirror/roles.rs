@@ -367,7 +367,8 @@ fn promote<V: View>(
 
 fn forget_forks<V: View>(session: &mut Session<'_, V>, key: &LinkKey) -> Result<(), ViewError> {
     for (row, _) in session.scan(&keys::fork(""), &keys::after_forks())? {
-        if key.covers(keys::parse_fork(&row).map_err(ViewError::damaged("a fork's key"))?) {
+        let name = keys::parse_fork(&row).map_err(ViewError::damaged("a fork's key"))?;
+        if key.may_include(name, session.group.level) {
             session.set_row(row, None);
         }
     }

@@ -124,10 +124,23 @@ fn check<'a, V: View>(
     update: &'a LogUpdate,
 ) -> Result<Result<Checked<'a>, Refused>, ViewError> {
     let invalid = |why| Ok(Err(Refused::BadCopy { log: update.name.clone(), why }));
-    if !link.key.covers(update.name.as_str()) {
+    let is_named = link.key.covers(update.name.as_str());
+    let is_selected_by_target = (update.is_schedule() || update.source.is_none())
+        && link.key.may_include(update.name.as_str(), session.group.level);
+    if !is_named && !is_selected_by_target {
         return invalid("it matches none of the link's patterns");
     }
     let found = session.log(update.name.as_str())?.cloned();
+    let is_foreign = |log: &LogMeta| {
+        !is_named && log.mirroring.copy.as_ref().is_none_or(|copy| copy.link != link.key.name)
+    };
+    if found.as_ref().is_some_and(is_foreign) && update.source.is_some() {
+        return invalid(
+            "the mirror's site has another log under this schedule's name, and a mirror overwrites \
+             nothing. Save its records, and delete it there",
+        );
+    }
+    let found = found.filter(|log| !is_foreign(log));
     // A topic's pattern also covers names under which this site may have logs of its own.
     let is_own =
         found.as_ref().is_some_and(|log| log.mirroring.copy.is_none() && log.copying.is_none())
@@ -160,6 +173,9 @@ fn check<'a, V: View>(
         cut = Cut::plan(session, update.name.as_str(), &log, at, source.start)?;
         let Some(cut) = cut else { return invalid("its fork is within a batch") };
         cut.move_end(&mut log);
+    }
+    if log.is_schedule() != update.is_schedule() {
+        return invalid("only one of it and its source is a schedule");
     }
     let own = log.table.as_ref().map(|table| table.limits);
     if own.into_iter().chain(source.table).any(|limits| limits.cleanup.is_some()) {

@@ -39,6 +39,12 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("hold_ignored", "a log trims records that a cursor holds"),
     ("ack_by_cursor", "whoever acknowledges is taken for the worker that has the claim"),
     ("paged_retries_dropped", "retries that leave a cursor's row are listed in no page"),
+    (
+        "delivery_in_second_entry",
+        "one entry appends a scheduled record, and another deletes its row",
+    ),
+    ("full_target_drops_rows", "a due row of a schedule is deleted although its log is full"),
+    ("copy_delivers", "a mirror's copy of a schedule delivers its rows"),
     ("lease_lost_at_election", "all leases end when a leader is elected"),
     ("all_is_a_quorum", "an append that asks for all voters is acknowledged by a quorum"),
     ("founder_founds_again", "the node of `init` creates its cluster again on an empty disk"),

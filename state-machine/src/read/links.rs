@@ -78,7 +78,9 @@ impl<V: View> Reader<V> {
         self.view.scan(&from, &keys::after_forks(), &mut |key, row| {
             let fork =
                 keys::parse_fork(key).and_then(|name| Ok((name.to_owned(), Fork::decode(row)?)));
-            if !fork.as_ref().is_ok_and(|(name, _)| !link.covers(name) || !self.group.owns(name)) {
+            let is_own =
+                |name: &str| link.may_include(name, self.group.level) && self.group.owns(name);
+            if !fork.as_ref().is_ok_and(|(name, _)| !is_own(name)) {
                 forks.push(fork);
             }
             if forks.len() < limit { Continue(()) } else { Break(()) }

@@ -160,7 +160,8 @@ impl<V: View> Reader<V> {
 
 /// The hash of a row. If its entry by key is a head, that has to describe it.
 fn checked_hash(log: &LogDescription, row: &Row, stored: &Bytes) -> Result<u128, ViewError> {
-    let head = RowHead::of(row, Place::default());
+    let table = log.table.as_deref().expect("only a table has rows");
+    let head = RowHead::in_table(row, Place::default(), table);
     if RowHead::is_head(stored) && head.encode() != stored {
         return Err(damaged(log, format!("row {} differs from its head", row.offset)));
     }

@@ -84,7 +84,7 @@ pub(crate) fn cursor_changed<V: View>(
     Ok(())
 }
 
-/// Gives a log limits, or takes them away. A lock then has its default. The caller stores the log.
+/// Gives a log limits, or takes them away. A lock or a schedule then has its default. The caller stores the log.
 pub(crate) fn apply_to<V: View>(
     session: &mut Session<'_, V>,
     name: &str,
@@ -94,6 +94,8 @@ pub(crate) fn apply_to<V: View>(
     unschedule(session, log);
     let since = session.now();
     let retention = retention.or_else(|| lock::default_for(session, name, log));
+    let retention =
+        retention.or_else(|| log.is_schedule().then(crate::schedule::default_retention));
     log.retained = retention.map(|retention| Retained { retention, since, due: None });
     let oldest = (log.records() > 0).then(|| session.batch(name, log, log.start_offset));
     // New limits trim what their dry run has shown.

@@ -15,6 +15,7 @@ use crate::{
     logs, mirror,
     outcome::{Accepted, LogDescription},
     planted,
+    schedule::rules::deleted_with,
     table::compaction::{self, backlog},
     types::{Incarnation, LogName, TimestampMs},
     view::View,
@@ -145,8 +146,12 @@ impl Replicated for Retain {
         lock::extend_use(session, name, &mut log)?;
         let idle = || due(session, &log, None, Slack::None);
         if log.records() == 0 && idle().is_some_and(|due| due <= now) {
-            let delete = DeleteLog { name: self.name.clone(), incarnation: Some(shown) };
-            return Ok(delete.apply(session, context)?.map(DeleteLog::accepted));
+            if deleted_with(session, name)?.is_ok() {
+                let delete = DeleteLog { name: self.name.clone(), incarnation: Some(shown) };
+                return Ok(delete.apply(session, context)?.map(DeleteLog::accepted));
+            }
+            // A log is in use while scheduled records wait for it.
+            log.retained.iter_mut().for_each(|retained| retained.since = now);
         }
         compaction::adopt(session, &mut log)?;
         let (mut trim, mut held) = decide(session, name, &log, &retained.retention, now)?;

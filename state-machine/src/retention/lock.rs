@@ -10,6 +10,7 @@ use crate::{
     clock::GRANT_MS,
     cursor::{self, lock::LOG_PREFIX},
     level::FormatLevel,
+    schedule,
     types::TimestampMs,
     values::LogMeta,
     view::{View, ViewError},
@@ -49,11 +50,14 @@ pub fn without_default(name: &str, retention: Option<Retention>) -> Option<Reten
     retention.filter(|retention| !name.starts_with(LOG_PREFIX) || *retention != default_retention())
 }
 
-/// Whether the log has retention other than the default of a lock.
+/// Whether the log has retention other than the default of a lock or a schedule.
 pub(crate) fn has_chosen_retention<V>(session: &Session<'_, V>, name: &str, log: &LogMeta) -> bool {
     let retention = log.retained.map(|retained| retained.retention);
     match is_lock(session, name) {
         true => without_default(name, retention).is_some(),
+        false if log.is_schedule() => {
+            retention.is_some_and(|it| it != schedule::default_retention())
+        }
         false => retention.is_some(),
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{
-    Limits, expiry,
+    Limits, delivery, expiry,
     removal::{self, Removal},
 };
 use crate::{
@@ -16,6 +16,8 @@ use crate::{
     level::FormatLevel,
     logs, mirror,
     outcome::{LogDescription, Refused, RemovedRows},
+    planted,
+    schedule::Refusal,
     types::{Incarnation, LogName, Offset, WriterEpoch},
     view::View,
 };
@@ -71,7 +73,11 @@ impl Replicated for SetTableLimits {
             return Ok(Done::refused(Some(&log), Refused::NoTable(self.name.clone())));
         };
         let ttl_ms = self.limits.default_ttl_ms.or(table.limits.default_ttl_ms);
-        table.set_limits(Limits { default_ttl_ms: ttl_ms.filter(|ms| *ms > 0), ..self.limits });
+        let default_ttl_ms = ttl_ms.filter(|ms| *ms > 0);
+        if table.limits.schedule && default_ttl_ms.is_some() {
+            return Ok(Done::refused(Some(&log), Refusal::Setting(self.name.clone()).into()));
+        }
+        table.set_limits(Limits { default_ttl_ms, ..self.limits });
         session.set_log(name, Some(log.clone()));
         Ok(Done::accepted(Some(&log), attributes::describe(session, &self.name, &log)?))
     }
@@ -126,6 +132,7 @@ impl Replicated for SetExpiry {
 
 /// Deletes one step's worth of the rows that have expired. The leader proposes this when a table is
 /// due. It acknowledges nothing to a writer, so neither a fence nor a link's bound on loss stops it.
+/// A schedule's step also appends the records to its target, and is refused wherever that append would be.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpireRows {
     pub name: LogName,
@@ -149,18 +156,25 @@ impl Replicated for ExpireRows {
         Permission::on_log(Action::Append, &self.name).or_a_node()
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
-        let mut log = or_refuse!(logs::find(session, name, None)?);
+        let mut log = or_refuse!(match planted::is("copy_delivers") {
+            true => logs::find_any(session, name, None)?,
+            false => logs::find(session, name, None)?,
+        });
         if let Some(refused) = removal::obstacle(name, &log) {
             return Ok(Done::refused(Some(&log), refused));
+        }
+        if log.is_schedule() {
+            return delivery::apply(session, context.at, name, log);
         }
         let table = log.table.as_deref_mut().expect("other logs were refused");
         let removal = expiry::take_expired(session, log.incarnation, table, &log.aging)?;
         let has_more = table.expiry.due().is_some_and(|due| due <= session.now());
         let deletions = removal.write(session, &mut log)?;
         session.set_log(name, Some(log.clone()));
-        Ok(Done::accepted(Some(&log), RemovedRows { deletions, has_more, next_key: None }))
+        let removed = RemovedRows { deletions, delivered: None, has_more, next_key: None };
+        Ok(Done::accepted(Some(&log), removed))
     }
 }
 
@@ -233,6 +247,9 @@ impl Replicated for DeleteRows {
             session.set_log(name, Some(log.clone()));
         }
         let has_more = next_key.is_some();
-        Ok(Done::accepted(Some(&log), RemovedRows { deletions, has_more, next_key }))
+        Ok(Done::accepted(
+            Some(&log),
+            RemovedRows { deletions, delivered: None, has_more, next_key },
+        ))
     }
 }

@@ -9,13 +9,14 @@ use std::ops::ControlFlow::{Break, Continue};
 
 use bytes::Bytes;
 
-use super::{Row, Table, head::RowHead, pending::Pending, removal::Removal, row::Listing, store};
+use super::{Table, head::RowHead, pending::Pending, removal::Removal, row::Listing, store};
 use crate::{
     apply::Session,
     clock::Aging,
     codec::{Input, Malformed, put_option, put_varint},
     keys::{self, Key, ROW_BY_DEADLINE, ROW_BY_OFFSET},
     limits::REMOVAL_KEYS,
+    planted, schedule,
     types::{Incarnation, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
@@ -25,10 +26,10 @@ use crate::{
 /// does not move them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Expiry {
-    /// Rows that have a time to live of their own.
+    /// Rows that have a time to live of their own. In a schedule, all rows count.
     pub keys_with_ttl: u64,
     /// The list by deadline has no earlier entry. `None`: it is empty.
-    first_deadline: Option<TimestampMs>,
+    pub(super) first_deadline: Option<TimestampMs>,
     /// `None`: no row expires by the table's default.
     sweep: Option<Sweep>,
 }
@@ -75,6 +76,7 @@ impl Expiry {
 pub(crate) fn due_key(log: &LogMeta) -> Option<Key> {
     let due = log.table.as_ref().filter(|table| table.is_current())?.expiry.due()?;
     let is_copy = log.copying.is_some() || log.mirroring.copy.is_some();
+    let is_copy = is_copy && !(planted::is("copy_delivers") && log.is_schedule());
     (!is_copy && !log.aging.expiry_off).then(|| keys::rows_due(due, log.incarnation))
 }
 
@@ -87,12 +89,12 @@ pub(super) fn track<V: View>(
     session: &mut Session<'_, V>,
     of: Incarnation,
     table: &mut Table,
-    row: &Row,
+    row: &RowHead,
 ) {
     let expiry = &mut table.expiry;
     expiry.keys_with_ttl += u64::from(row.ttl_ms.is_some());
     match (row.ttl_ms, table.limits.default_ttl_ms) {
-        (Some(ttl_ms @ 1..), _) => {
+        (Some(ttl_ms), _) if ttl_ms > 0 || table.limits.schedule => {
             let deadline = after(row.timestamp, ttl_ms);
             session.set_row(keys::row_by_deadline(of, deadline, row.offset), Some(Bytes::new()));
             expiry.first_deadline = Some(expiry.first_deadline.unwrap_or(deadline).min(deadline));
@@ -113,11 +115,17 @@ pub(super) fn forget<V: View>(
     of: Incarnation,
     table: &mut Table,
     row: &RowHead,
-) {
-    if let Some(ttl_ms) = row.ttl_ms {
+) -> Result<(), ViewError> {
+    let mut ttl_ms = row.ttl_ms;
+    // A small row is stored without a head.
+    if ttl_ms.is_none() && table.limits.schedule && !row.deleted {
+        ttl_ms = Some(schedule::record::delay_ms(&store::with_record(session, of, row)?));
+    }
+    if let Some(ttl_ms) = ttl_ms {
         table.expiry.keys_with_ttl = table.expiry.keys_with_ttl.saturating_sub(1);
         session.set_row(keys::row_by_deadline(of, after(row.timestamp, ttl_ms), row.offset), None);
     }
+    Ok(())
 }
 
 /// Takes one step's worth of expired rows off the schedule. The caller deletes them.

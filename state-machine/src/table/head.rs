@@ -9,9 +9,10 @@
 
 use bytes::Bytes;
 
-use super::{Row, layout::Place};
+use super::{Row, Table, layout::Place};
 use crate::{
     codec::{Input, Malformed, put_option, put_varint},
+    schedule,
     types::{Offset, TimestampMs},
 };
 
@@ -30,6 +31,7 @@ pub(crate) struct RowHead {
     /// Empty for a replaced row that was read without its record.
     pub key: Bytes,
     pub deleted: bool,
+    /// In the stored head of a schedule's row, this is its delay even if the record states a date.
     pub ttl_ms: Option<u64>,
     pub record_bytes: u64,
     /// See [`Row::hash`].
@@ -52,6 +54,15 @@ impl RowHead {
             place,
             record: Some(row.record.clone()),
         }
+    }
+
+    /// The head as `table` stores it, so that replacing a large scheduled record needn't read it.
+    pub(crate) fn in_table(row: &Row, place: Place, table: &Table) -> Self {
+        let mut this = Self::of(row, place);
+        if table.limits.schedule && !row.deleted {
+            this.ttl_ms = Some(schedule::record::delay_ms(row));
+        }
+        this
     }
 
     /// Keeps an amount of the row that depends only on the size of its successor.

@@ -8,6 +8,7 @@
 //! - `append`: what an append requires of a table, and does to it.
 //! - `copy`: rows of a copy that don't follow from its batches.
 //! - `expiry`: which rows have expired; `removal`: deleting rows in bounded steps.
+//! - `delivery`: the same for a schedule, whose rows go to another log.
 //! - `compaction`: what readers by offset find below the log's start, and the policies of topics.
 //! - `commands`: changing the limits, expiry, and deletion by prefix.
 
@@ -15,6 +16,7 @@ pub(crate) mod append;
 pub(crate) mod commands;
 pub(crate) mod compaction;
 pub(crate) mod copy;
+pub(crate) mod delivery;
 pub(crate) mod expiry;
 pub(crate) mod head;
 pub(crate) mod layout;
@@ -47,7 +49,13 @@ pub struct Limits {
     pub default_ttl_ms: Option<u64>,
     /// `None` acts like [`Policy::Compact`].
     pub cleanup: Option<Cleanup>,
+    /// The table is a [schedule](crate::schedule), for its whole life. It then has neither a default time to
+    /// live nor a cleanup policy.
+    pub schedule: bool,
 }
+
+/// Marks a schedule, in the place of the flag that a cleanup policy follows.
+const SCHEDULE: u8 = 2;
 
 impl Default for Limits {
     fn default() -> Self {
@@ -56,6 +64,7 @@ impl Default for Limits {
             keep_deletions_ms: 24 * 60 * 60 * 1000,
             default_ttl_ms: None,
             cleanup: None,
+            schedule: false,
         }
     }
 }
@@ -72,28 +81,39 @@ impl Limits {
             keep_deletions_ms: input.varint()?,
             default_ttl_ms: None,
             cleanup: None,
+            schedule: false,
         })
     }
 
     /// The lowest level of a group that may have these limits.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
-        if self.default_ttl_ms.is_some() || self.cleanup.is_some() {
+        if self.schedule {
+            FormatLevel::SERVICE
+        } else if self.default_ttl_ms.is_some() || self.cleanup.is_some() {
             FormatLevel::SAFEGUARDS
         } else {
             FormatLevel::TABLES
         }
     }
 
-    /// Writes what [`FormatLevel::SAFEGUARDS`] adds to [`Self::encode`].
+    /// Writes what the levels from [`FormatLevel::SAFEGUARDS`] on add to [`Self::encode`]. The decoders of
+    /// that level's forms must refuse a schedule.
     pub(crate) fn encode_additions(&self, out: &mut impl Output) {
         put_varint(out, self.default_ttl_ms.unwrap_or(0));
-        Cleanup::encode(self.cleanup, out);
+        match self.schedule {
+            true => out.push(SCHEDULE),
+            false => Cleanup::encode(self.cleanup, out),
+        }
     }
 
     pub(crate) fn read_additions(&mut self, input: &mut Input<'_>) -> Result<(), Malformed> {
         self.default_ttl_ms = Some(input.varint()?).filter(|ms| *ms > 0);
-        self.cleanup = Cleanup::read(input)?;
+        self.schedule = self.default_ttl_ms.is_none() && input.0.first() == Some(&SCHEDULE);
+        match self.schedule {
+            true => input.version(SCHEDULE)?,
+            false => self.cleanup = Cleanup::read(input)?,
+        }
         Ok(())
     }
 }
@@ -125,13 +145,14 @@ impl Table {
         Box::new(Self { limits, incomplete: start.0 > 0, ..Self::default() })
     }
 
-    /// Replaces the limits, except the cleanup policy. Another default time to live applies to the
-    /// existing rows too.
+    /// Replaces the limits, except the cleanup policy and whether it is a schedule. Another default time
+    /// to live applies to the existing rows too.
     pub(crate) fn set_limits(&mut self, limits: Limits) {
         if limits.default_ttl_ms != self.limits.default_ttl_ms {
             self.expiry.restart_sweep(limits.default_ttl_ms.is_some() && self.keys > 0);
         }
-        self.limits = Limits { cleanup: self.limits.cleanup, ..limits };
+        self.limits =
+            Limits { cleanup: self.limits.cleanup, schedule: self.limits.schedule, ..limits };
     }
 
     /// The bytes of the values that a topic keeps until their successors are compacted.
@@ -148,7 +169,7 @@ impl Table {
 
     /// Whether its stored form includes expiry and compaction.
     pub(crate) fn has_additions(&self) -> bool {
-        self.limits.level() == FormatLevel::SAFEGUARDS
+        self.limits.level() >= FormatLevel::SAFEGUARDS
             || self.compaction.is_some()
             || self.expiry != Expiry::default()
     }

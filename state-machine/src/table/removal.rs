@@ -10,7 +10,7 @@ use super::{Row, after_prefix, append::Changes, head::RowHead, store};
 use crate::{
     append,
     apply::Session,
-    batch::{self, RecordRef},
+    batch::{self, Fields, RecordRef},
     codec::owned,
     command::DeleteRows,
     entry::PartHeader,
@@ -20,7 +20,7 @@ use crate::{
     },
     outcome::{Appended, Refused},
     retention,
-    types::{Incarnation, Offset},
+    types::{Incarnation, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -101,44 +101,62 @@ impl Removal {
         session: &mut Session<'_, V>,
         log: &mut LogMeta,
     ) -> Result<Appended, ViewError> {
-        let count = u32::try_from(self.rows.len()).expect("a step is small");
-        let first_offset = log.next_offset;
-        let next_offset = Offset(first_offset.0 + u64::from(count));
-        let timestamp = log.last_timestamp.max(session.now());
-        if count > 0 {
-            let batch = batch::encode(self.rows.iter().map(|row| RecordRef {
-                key: Some(&row.key),
-                deleted: true,
-                ..RecordRef::default()
-            }));
-            let header = PartHeader {
-                // Readers may rely on the epochs of a log's batches never falling.
-                writer_epoch: log.writer_epoch,
-                count,
-                crc32c: crc32c::crc32c(&batch),
-                ..PartHeader::default()
-            };
-            let mut stored = Vec::with_capacity(header.encoded_len() + batch.len());
-            header.put(&mut stored);
-            stored.extend_from_slice(&batch);
-            let stored = Bytes::from(stored);
-            let key = append::store_batch(session, log, next_offset, timestamp, &header, &stored)?;
-            let deletions = batch::records(&batch).zip(first_offset.0..).map(|(record, offset)| {
-                let record = batch.slice_ref(record.expect("it was just encoded").bytes());
-                Row::new(Offset(offset), timestamp, record).expect("it has the key of a row")
-            });
-            let old_rows = self.rows.into_iter().map(Some);
-            let changes = Changes(old_rows.zip(deletions).collect());
-            changes.write(session, log, timestamp)?;
-            retention::apply::appended(session, log, first_offset, &key);
+        if self.rows.is_empty() {
+            return Ok(appended(log, log.next_offset, log.last_timestamp.max(session.now())));
         }
-        Ok(Appended {
-            first_offset,
-            next_offset,
-            timestamp,
-            deduplicated: false,
-            incarnation: log.incarnation,
-            shown: log.mirroring.shown,
-        })
+        let batch = batch::encode(self.rows.iter().map(|row| RecordRef {
+            key: Some(&row.key),
+            deleted: true,
+            ..RecordRef::default()
+        }));
+        let deletions = batch::records(&batch).zip(log.next_offset.0..).map(|(record, offset)| {
+            let record = batch.slice_ref(record.expect("it was just encoded").bytes());
+            Row::new(Offset(offset), TimestampMs(0), record).expect("it has the key of a row")
+        });
+        let old_rows = self.rows.into_iter().map(Some);
+        let changes = Changes(old_rows.zip(deletions).collect());
+        append_own(session, log, &batch, changes)
     }
+}
+
+/// The records from `first_offset` to the log's end.
+fn appended(log: &LogMeta, first_offset: Offset, timestamp: TimestampMs) -> Appended {
+    Appended {
+        first_offset,
+        next_offset: log.next_offset,
+        timestamp,
+        deduplicated: false,
+        incarnation: log.incarnation,
+        shown: log.mirroring.shown,
+    }
+}
+
+/// Appends a batch that apply has made itself, with its changes of rows. The caller stores the log.
+pub(super) fn append_own<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    batch: &Bytes,
+    changes: Changes,
+) -> Result<Appended, ViewError> {
+    let mut header = PartHeader {
+        // Readers may rely on the epochs of a log's batches never falling.
+        writer_epoch: log.writer_epoch,
+        crc32c: crc32c::crc32c(batch),
+        fields: Fields::before_records(),
+        ..PartHeader::default()
+    };
+    for record in batch::records(batch) {
+        header.fields.add(&record.expect("it was just encoded"));
+        header.count += 1;
+    }
+    let mut stored = Vec::with_capacity(header.encoded_len() + batch.len());
+    header.put(&mut stored);
+    stored.extend_from_slice(batch);
+    let first_offset = log.next_offset;
+    let next_offset = Offset(first_offset.0 + u64::from(header.count));
+    let timestamp = log.last_timestamp.max(session.now());
+    let key = append::store_batch(session, log, next_offset, timestamp, &header, &stored.into())?;
+    changes.write(session, log, timestamp)?;
+    retention::apply::appended(session, log, first_offset, &key);
+    Ok(appended(log, first_offset, timestamp))
 }

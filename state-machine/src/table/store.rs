@@ -77,7 +77,7 @@ pub(super) fn listed_head<V: View>(
     }
 }
 
-fn missing(offset: Offset) -> ViewError {
+pub(super) fn missing(offset: Offset) -> ViewError {
     ViewError::corrupt("a table", format!("row {offset} is missing"))
 }
 
@@ -127,7 +127,7 @@ pub(super) fn replace<V: View>(
         (table.keys, table.bytes) = (less(table.keys, keys)?, less(table.bytes, bytes)?);
         table.deletions = less(table.deletions, old.deleted.into())?;
         table.digest = table.digest.wrapping_sub(old.hash);
-        expiry::forget(session, of, table, old);
+        expiry::forget(session, of, table, old)?;
         if !keeps_record {
             session.set_row(keys::row_by_offset(of, old.offset), None);
         }
@@ -146,9 +146,9 @@ pub(super) fn replace<V: View>(
     }
     let (keys, bytes) = new.size();
     (table.keys, table.bytes) = (table.keys + keys, table.bytes + bytes);
-    let head = RowHead::of(new, place);
+    let head = RowHead::in_table(new, place, table);
     table.digest = table.digest.wrapping_add(head.hash);
-    expiry::track(session, of, table, new);
+    expiry::track(session, of, table, &head);
     put(session, of, new, &head);
     Ok(())
 }

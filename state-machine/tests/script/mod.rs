@@ -17,7 +17,9 @@
 //! Commands:
 //!
 //! ```text
-//! create NAME [absent] [level=LEVEL]
+//! create NAME [absent] [level=LEVEL] [schedule]
+//! later NAME ID MS            puts a row with this delay
+//! expire NAME
 //! delete NAME [inc=I]
 //! trim NAME OFFSET [inc=I]
 //! level NAME LEVEL [inc=I]    LEVEL is none, linearizable, eventual, or a bound in milliseconds

@@ -35,7 +35,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::Created(log, new)) => {
             format!("{} {}", if *new { "Created" } else { "Created before:" }, description(log))
         }
-        Ok(Accepted::Deleted(i)) => format!("Deleted {}", incarnation(*i)),
+        Ok(Accepted::Deleted(i, _)) => format!("Deleted {}", incarnation(*i)),
         Ok(Accepted::Trimmed(i, start) | Accepted::Retained { incarnation: i, start, .. }) => {
             format!("Trimmed {} to {start}", incarnation(*i))
         }

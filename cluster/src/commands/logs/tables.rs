@@ -48,11 +48,10 @@ pub(super) fn note_retention(log: &LogInfo, output: Output) {
             log.name
         ));
     } else if default_ttl(log).is_none() && RetentionPolicy::of(log).is_some_and(trims) {
-        output.note(&format!(
-            "retention trims old records, but rows stay; to let them expire, use --default-ttl \
-             with `quorate log table-limits {}`",
-            log.name
-        ));
+        output.note(
+            "retention trims old records, but rows stay; to let them expire, see --default-ttl in \
+             `quorate log table-limits --help`",
+        );
     }
 }
 
@@ -124,6 +123,10 @@ pub(super) fn limits_text(log: &LogInfo) -> String {
     size.unwrap_or_else(|| "no limit on size".into())
         + &kept.unwrap_or_default()
         + &ttl.unwrap_or_default()
+        + &log
+            .schedule_target()
+            .map(|log| format!("; due rows are appended to {log}"))
+            .unwrap_or_default()
         + if is_expiry_off(log) { "; expiry is off, so no row expires" } else { "" }
 }
 

@@ -100,6 +100,10 @@ impl Subject {
         let keyed =
             |log: &str, partition: Option<u32>| answered(&log_name(log, partition.unwrap_or(0)));
         Some(match command {
+            // Scheduled records cover the whole topic.
+            Command::Append(args) if args.when().is_some() => return None,
+            Command::Scan(args) if args.scheduled => return None,
+            Command::DeleteKey(args) if args.scheduled => return None,
             Command::Append(args) => on(&args.log, "produce"),
             Command::Consume(args) => answered(&args.log),
             Command::Read(args) => answered(&args.log),

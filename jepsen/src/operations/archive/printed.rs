@@ -11,7 +11,10 @@ use crate::{
     checks::archive::restored::{Cursor, Shown},
     finding::Finding,
     nemesis::strike::{OWN_LOGS, OWN_TOPICS},
-    workload::expiry::{EXPIRING, end_of_puts},
+    workload::{
+        expiry::{EXPIRING, end_of_puts},
+        scheduled,
+    },
     world::{archive::records::read, commands},
 };
 
@@ -114,9 +117,11 @@ impl Plan {
     }
 }
 
-/// The audit log gets another name, and faults change their own logs at both sites.
+/// The audit log gets another name, and faults change their own logs at both sites. Scheduled
+/// records have a check of their own.
 fn is_checked(log: &str) -> bool {
     !log.ends_with(quorate_proto::route::AUDIT_LOG)
         && !log.starts_with(OWN_LOGS)
         && !log.starts_with(OWN_TOPICS)
+        && !scheduled::owns(log)
 }

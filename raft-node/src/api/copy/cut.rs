@@ -19,6 +19,7 @@ use quorate_state_machine::{
     outcome::LogDescription,
     read::LogRange,
     retention::lock,
+    schedule,
     split::ties::Tie,
     store::ReadView,
     topic,
@@ -117,22 +118,32 @@ impl Known {
         self.unreadable.as_mut().map_or(Ok(()), |logs| logs.check(view, read))
     }
 
+    /// Whether a log of this name can be exported, if only as the schedule of another.
     fn matches(&self, name: &LogName) -> bool {
-        let is_selected = self.patterns.iter().any(|pattern| pattern.contain(name.as_str()));
-        let is_excluded = self.excluded.iter().any(|pattern| pattern.contain(name.as_str()));
-        let is_local = (self.for_link && name.as_str() == AUDIT_LOG) || self.stays_here(name);
-        is_selected && !is_excluded && !is_local
+        let has_target = |target| self.patterns.iter().any(|pattern| pattern.contain(target));
+        self.has_pattern_for(name.as_str())
+            || schedule::target_of(name.as_str()).is_some_and(has_target)
     }
 
-    fn stays_here(&self, name: &LogName) -> bool {
-        self.for_link && quorate_proto::topics::is_site_local(name.as_str())
+    fn has_pattern_for(&self, name: &str) -> bool {
+        let is_selected = self.patterns.iter().any(|pattern| pattern.contain(name));
+        let is_local = (self.for_link && name == AUDIT_LOG) || self.stays_here(name);
+        is_selected && !self.excludes(name) && !is_local
+    }
+
+    fn excludes(&self, name: &str) -> bool {
+        self.excluded.iter().any(|pattern| pattern.contain(name))
+    }
+
+    fn stays_here(&self, name: &str) -> bool {
+        self.for_link && quorate_proto::topics::is_site_local(name)
     }
 
     pub(super) fn add(&mut self, logs: Vec<KnownLog>) -> Result<(), ApiError> {
         for mut log in logs {
             let name = LogName::new(&std::mem::take(&mut log.name))?;
             // A mirror of an earlier release has copies of these logs.
-            if self.stays_here(&name) {
+            if self.stays_here(name.as_str()) {
                 continue;
             }
             if !self.matches(&name) {
@@ -230,25 +241,41 @@ impl Known {
         })
     }
 
-    /// The logs that are exported. A topic's pattern passes over those that are merely named like
-    /// its partitions.
+    /// The logs that are exported. A schedule goes with its target.
     pub(super) fn wanted(
         &self,
         view: &ReadView,
         logs: impl IntoIterator<Item = LogDescription>,
     ) -> Result<VecDeque<LogDescription>, ViewError> {
         let mut wanted = VecDeque::new();
-        for log in logs.into_iter().filter(|log| log.copying.is_none() && self.matches(&log.name)) {
-            let name_suffices = self.patterns.iter().any(|pattern| match pattern {
-                Logs::Topic(first) => **first == *log.name.as_str(),
-                other => other.contain(log.name.as_str()),
-            });
-            let log = if name_suffices { log } else { view.with_attributes(log)? };
-            if name_suffices || topic::is_marked(log.attributes.as_ref()) {
+        for log in logs.into_iter().filter(|log| log.copying.is_none()) {
+            let is_wanted = match log.schedule_target() {
+                Some(target) if self.excludes(target) || self.excludes(log.name.as_str()) => false,
+                Some(target) if self.selects(view, target)? => true,
+                _ => self.selects(view, log.name.as_str())?,
+            };
+            if is_wanted {
                 wanted.push_back(log);
             }
         }
         Ok(wanted)
+    }
+
+    /// A topic's pattern passes over the logs that are merely named like its partitions.
+    fn selects(&self, view: &ReadView, name: &str) -> Result<bool, ViewError> {
+        if !self.has_pattern_for(name) {
+            return Ok(false);
+        }
+        let name_suffices = self.patterns.iter().any(|pattern| match pattern {
+            Logs::Topic(first) => **first == *name,
+            other => other.contain(name),
+        });
+        if name_suffices {
+            return Ok(true);
+        }
+        let name = LogName::new(name).expect("it is a log's name, or a part of one");
+        let log = view.log(&name)?.map(|log| view.with_attributes(log)).transpose()?;
+        Ok(log.is_some_and(|log| topic::is_marked(log.attributes.as_ref())))
     }
 }
 
@@ -354,6 +381,10 @@ impl Cut<'_> {
     fn compare(&mut self, log: LogDescription) -> Result<(), ApiError> {
         let mut log = self.view.with_attributes(log)?;
         log.retention = lock::without_default(log.name.as_str(), log.retention);
+        // An archiver holds the records of every log with retention, which a schedule's history doesn't need.
+        if log.schedule_target().is_some() {
+            log.retention.take_if(|retention| *retention == schedule::default_retention());
+        }
         let known = self.unseen.remove(&log.name);
         if self.known.unreadable.as_ref().is_some_and(|logs| logs.has(&log.name)) {
             return Ok(());

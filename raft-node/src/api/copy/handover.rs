@@ -84,15 +84,28 @@ pub(super) fn aging(state: &wire::LogState, level: FormatLevel) -> Result<Aging,
     })
 }
 
-/// Refuses to send a caller of release 0.8.0 a table whose keys would never expire in its copy.
+/// Refuses to send a released caller a table that would act differently in its copy.
 pub(super) fn check_caller(
     open: &wire::Open,
     response: &wire::ExportResponse,
 ) -> Result<(), ApiError> {
-    if u64::from(open.format_level) >= u64::from(FormatLevel::SAFEGUARDS.0) {
+    if open.format_level >= FormatLevel::SERVICE.0 {
         return Ok(());
     }
     let program = if open.link.is_some() { "mirror's runner" } else { "archiver" };
+    let mut logs =
+        response.changes.iter().filter_map(|change| change.state.as_ref()?.info.as_ref());
+    if let Some(schedule) = logs.find(|log| log.schedule_target().is_some()) {
+        let why = format!(
+            "schedule {:?} is not exported, because this {program} would lose its scheduled \
+             records. Upgrade it to release 0.10.0",
+            schedule.name
+        );
+        return Err(ApiError::of(ErrorKind::Unsupported, why));
+    }
+    if open.format_level >= FormatLevel::SAFEGUARDS.0 {
+        return Ok(());
+    }
     for change in &response.changes {
         let info = change.state.as_ref().and_then(|state| state.info.as_ref());
         // Batches are passed on as they are, but limits and rows are decoded.

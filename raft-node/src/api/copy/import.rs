@@ -138,7 +138,9 @@ async fn propose<A>(
         FormatLevel::MIRRORS => "a mirror",
         FormatLevel::TABLES => "a copy of a table",
         FormatLevel::SAFEGUARDS => "a copy of a table with a time to live or a cleanup policy",
-        FormatLevel::SERVICE => "a copy of a cursor with more than 512 separate waiting retries",
+        FormatLevel::SERVICE => {
+            "a copy of a schedule, or of a cursor with more than 512 separate waiting retries"
+        }
         _ => "a copy of a log that Kafka clients use",
     };
     levels::needs(context, group, level, what).await?;

@@ -22,7 +22,10 @@ mod unreadable;
 use std::sync::Arc;
 
 use futures::stream::BoxStream;
-use quorate_proto::copy::v1::{self as wire, copy_service_server::CopyService};
+use quorate_proto::{
+    copy::v1::{self as wire, copy_service_server::CopyService},
+    schedules,
+};
 use quorate_state_machine::{access::Action, command::CopyLogs};
 use tonic::{Request, Response, Status, Streaming};
 
@@ -106,6 +109,8 @@ impl Needs for wire::CopyRequest {
             needs.extend(CopyLogs::ACTIONS.map(|action| (action, Some(log.name.as_str()))));
         }
         let mirrored = self.mirror.iter().flat_map(|mirror| &mirror.logs);
-        needs.extend(mirrored.map(|log| (Action::Replicate, Some(log.name.as_str()))));
+        // A link selects a schedule with its target, so apply decides about such names.
+        let named = mirrored.filter(|log| schedules::target_of(&log.name).is_none());
+        needs.extend(named.map(|log| (Action::Replicate, Some(log.name.as_str()))));
     }
 }

@@ -94,6 +94,8 @@ impl Digest {
 struct Pair<'a> {
     archived: &'a Log,
     restored: Option<LogInfo>,
+    /// Its restored schedule may have appended to it.
+    has_schedule: bool,
     cursors: BTreeMap<String, CursorState>,
     expected: Digest,
     actual: Digest,
@@ -104,6 +106,7 @@ impl<'a> Pair<'a> {
         Self {
             archived,
             restored: None,
+            has_schedule: false,
             cursors: BTreeMap::new(),
             expected: Digest::default(),
             actual: Digest::default(),
@@ -119,7 +122,9 @@ impl<'a> Pair<'a> {
         let original = &self.archived.info;
         let Some(restored) = &self.restored else { return Some("it is missing".to_owned()) };
         let offsets = |log: &LogInfo| log.start_offset..log.next_offset;
-        let may_move = original.table.is_some() && restored.next_offset >= original.next_offset;
+        let has_grown = self.has_schedule && restored.start_offset == original.start_offset;
+        let may_move =
+            (original.table.is_some() || has_grown) && restored.next_offset >= original.next_offset;
         if offsets(restored) != offsets(original) && !may_move {
             return Some(format!(
                 "it has offsets {:?}, not {:?}",
@@ -190,6 +195,10 @@ pub async fn run(
             Pair::new(point.log(&log.original).ok_or_else(lacking)?),
         );
         originals.insert(log.name.as_str(), log.original.as_str());
+    }
+    let targets: Vec<&str> = point.logs().filter_map(|log| log.info.schedule_target()).collect();
+    for target in targets {
+        pairs.get_mut(target).into_iter().for_each(|pair| pair.has_schedule = true);
     }
     let progress = Progress::bytes(output, Some(2 * plan.bytes));
     let mut bytes = 0;

@@ -3,7 +3,10 @@
 use clap::Args;
 use quorate_client::LogInfo;
 use quorate_kit::output::moment::{self, Moment};
-use quorate_proto::{patterns, topics::Mark};
+use quorate_proto::{
+    patterns,
+    topics::{Mark, split_name},
+};
 
 use super::names;
 use crate::store_args::StoreArgs;
@@ -122,9 +125,13 @@ impl RestoreArgs {
         self.logs.iter().any(|pattern| names::matches(pattern, log))
     }
 
-    /// Whether a pattern matches the log, or its topic.
+    /// Whether a pattern matches the log or its topic, or may match those of a schedule's target.
     pub(super) fn takes(&self, log: &LogInfo) -> bool {
-        self.selects(&log.name) || Mark::of(log).is_some_and(|mark| self.selects(mark.topic))
+        let target = log.schedule_target();
+        let topic = Mark::of(log).map(|mark| mark.topic);
+        let topic_of_target = target.and_then(split_name).map(|(topic, _)| topic);
+        let names = [Some(log.name.as_str()), topic, target, topic_of_target];
+        names.into_iter().flatten().any(|name| self.selects(name))
     }
 
     /// Patterns that match at least the logs that are taken, and that nodes of every release know.

@@ -11,11 +11,12 @@ use quorate_proto::kafka::TRANSACTION_LOG_PREFIX;
 use super::plan::{Log, Plan, Stage};
 
 /// The tables whose rows expire. Those of Kafka's transactions go on expiring, because the row with which a switch
-/// refuses new transactions would otherwise stay permanently.
+/// refuses new transactions would otherwise stay permanently. Schedules go on delivering.
 pub(super) fn tables(plan: &Plan) -> impl Iterator<Item = &Log> {
     plan.logs
         .iter()
-        .filter(|log| log.info.has_ttl() && !log.name.starts_with(TRANSACTION_LOG_PREFIX))
+        .filter(|log| log.info.has_ttl() && log.info.schedule_target().is_none())
+        .filter(|log| !log.name.starts_with(TRANSACTION_LOG_PREFIX))
 }
 
 /// Turns expiry off in the tables that are about to be finished, unless retention resumes. Returns how many

@@ -30,6 +30,8 @@ struct PlanView<'a> {
     records: u64,
     bytes: u64,
     resume_retention: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    overdue_scheduled_records: Option<u64>,
     #[serde(serialize_with = "log_views")]
     logs: &'a [Log],
     groups: Vec<Value>,
@@ -83,6 +85,7 @@ impl<'a> PlanView<'a> {
             records: plan.records(),
             bytes: plan.bytes(),
             resume_retention: plan.resume_retention,
+            overdue_scheduled_records: Some(plan.overdue_scheduled).filter(|count| *count > 0),
             logs: &plan.logs,
             groups: plan.survivors.groups.iter().map(group).collect(),
             notes: &plan.notes,

@@ -13,6 +13,7 @@
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
 //! | `group` | one group that is restored in place |
 //! | `topics` | the partitions that are taken, and those that will be missing |
+//! | `schedules` | their new names, and the scheduled records that are overdue |
 //! | `transactions` | the Kafka transactions that may be torn |
 //! | `principals` | the principals and tokens, if they are asked for |
 //! | `label` | what an unfinished log remembers, so that a restore needs no local state |
@@ -39,6 +40,7 @@ mod plan;
 mod point;
 mod principals;
 mod reads;
+mod schedules;
 mod show;
 mod survivors;
 mod target;

@@ -57,10 +57,15 @@ pub(super) fn assign(
     groups: u32,
     notes: &mut Vec<String>,
 ) -> Result<(), Failure> {
-    let originals: BTreeSet<String> = logs.iter().map(|log| log.info.name.clone()).collect();
+    // A schedule stays with its target under any prefix.
+    let others = logs.iter().filter(|log| log.info.schedule_target().is_none());
+    let originals: BTreeSet<String> = others.map(|log| log.info.name.clone()).collect();
     check_tags(&originals, prefix, groups, notes)?;
     for log in logs {
-        log.name = format!("{prefix}{}", log.info.name);
+        log.name = match log.info.schedule_target() {
+            Some(target) => super::schedules::name(target, prefix)?,
+            None => format!("{prefix}{}", log.info.name),
+        };
         if log.info.name == AUDIT_LOG {
             // The source may have the audit log of an earlier restore.
             while prefix.is_empty() && originals.contains(&log.name) {

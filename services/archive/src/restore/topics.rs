@@ -31,6 +31,12 @@ pub(super) fn keep_selected(logs: &mut BTreeMap<String, Log>, args: &RestoreArgs
         args.selects(&log.name)
             || args.takes(log) && first.is_none_or(|first| id_of(&first.info) == id_of(log))
     };
+    let is_wanted = |log: &LogInfo| match log.schedule_target() {
+        Some(target) if !args.selects(&log.name) => {
+            logs.get(target).map_or(args.selects(target), |target| is_wanted(&target.info))
+        }
+        _ => is_wanted(log),
+    };
     let unwanted = logs.values().filter(|log| !is_wanted(&log.info));
     for name in unwanted.map(|log| log.info.name.clone()).collect::<Vec<_>>() {
         logs.remove(&name);

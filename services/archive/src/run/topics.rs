@@ -103,7 +103,7 @@ pub fn partial(patterns: &[String], point: &Point) -> BTreeSet<String> {
 pub fn unselected(patterns: &[String], point: &Point) -> BTreeSet<String> {
     let logs = point.logs().map(|log| &log.info);
     let others =
-        logs.filter(|log| !patterns.iter().any(|pattern| patterns::matches(pattern, &log.name)));
+        logs.filter(|log| !patterns.iter().any(|pattern| patterns::includes(pattern, log)));
     others
         .map(|log| Mark::of(log).map_or(log.name.as_str(), |mark| mark.topic).to_owned())
         .collect()

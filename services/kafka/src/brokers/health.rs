@@ -12,12 +12,15 @@ use std::{
 
 use futures::future::{join, join_all};
 use parking_lot::Mutex;
-use quorate_client::{Client, Consistency, Error, ErrorKind, StatusResponse, copy::FORMAT_LEVEL};
+use quorate_client::{Client, Consistency, Error, ErrorKind, StatusResponse};
 use quorate_proto::groups::joined;
 use tokio::time::sleep;
 
 use super::lease;
 use crate::call::Gateway;
+
+/// The highest format level that nodes of release 0.9.0 support.
+const LEVEL_OF_0_9: u32 = 14;
 
 const ASK_EVERY: Duration = Duration::from_secs(3);
 /// A listing gives up a group after half of it, which is longer than an election.
@@ -61,7 +64,7 @@ impl Findings {
     }
 
     fn add(&mut self, statuses: &[StatusResponse]) {
-        self.has_old_node = statuses.iter().any(|status| status.supported_level < FORMAT_LEVEL);
+        self.has_old_node = statuses.iter().any(|status| status.supported_level < LEVEL_OF_0_9);
         let serving = statuses.iter().filter(|status| status.out_of_service.is_empty());
         for group in joined(serving) {
             let lags = |node: &u64| {
@@ -164,7 +167,7 @@ mod tests {
             ..GroupStatus::default()
         };
         let groups = (0..).zip(ages_ms).map(group).collect();
-        StatusResponse { node_id, groups, supported_level: FORMAT_LEVEL, ..Default::default() }
+        StatusResponse { node_id, groups, supported_level: LEVEL_OF_0_9, ..Default::default() }
     }
 
     #[test]

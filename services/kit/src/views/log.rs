@@ -75,6 +75,9 @@ pub struct TableView {
     /// Rows stay past their time to live. Left out unless they do.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub expiry_off: bool,
+    /// Its rows are appended to another log when they are due. Left out unless they are.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub schedule: bool,
     /// The table is a copy that still lacks rows, and can't be read by key.
     pub incomplete: bool,
 }
@@ -93,6 +96,7 @@ impl TableView {
             default_ttl_ms: log.default_ttl_ms(),
             keys_with_ttl: NonZeroU64::new(table.keys_with_ttl),
             expiry_off: table.expiry_off,
+            schedule: log.schedule_target().is_some(),
             incomplete: table.incomplete,
         })
     }

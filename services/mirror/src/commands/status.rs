@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_client::copy::{FORMAT_LEVEL, LinkContact, LinkNotice};
+use quorate_client::copy::{LinkContact, LinkNotice};
 use quorate_kit::{
     exit::{Exit, Failure},
     options::Global,
@@ -110,6 +110,9 @@ fn last_contact(contact: LinkContact) -> String {
     }
 }
 
+/// The format level that runners of release 0.9.0 report.
+const LEVEL_OF_0_9: u32 = 14;
+
 /// What an operator should know, although the link works.
 fn remarks(link: &Link) -> Vec<String> {
     let skipped = link.groups.iter().filter_map(|row| row.skipped_ago_ms).min().map(|ms| {
@@ -118,7 +121,7 @@ fn remarks(link: &Link) -> Vec<String> {
             time(ms)
         )
     });
-    let outdated = link.runner.as_ref().filter(|it| it.format_level < FORMAT_LEVEL).map(|_| {
+    let outdated = link.runner.as_ref().filter(|it| it.format_level < LEVEL_OF_0_9).map(|_| {
         "The runner, or a node of this site, is older than release 0.9.0. Until it is upgraded, the \
          copies get no lineage, no workers' claims and no times to live.".to_owned()
     });

@@ -172,7 +172,12 @@ impl Lane<'_> {
         if let Some(restriction) = &self.restriction {
             self.report(&restriction.refusal.clone().into());
             patterns.clone_from(&restriction.patterns);
-            known.retain(|log| restriction.includes(&log.name));
+            let has_target = |log: &&LogInfo| {
+                log.schedule_target().is_some_and(|target| restriction.includes(target))
+            };
+            let schedules: Vec<&String> =
+                logs.iter().filter(has_target).map(|log| &log.name).collect();
+            known.retain(|log| restriction.includes(&log.name) || schedules.contains(&&log.name));
         }
         self.run.check_past(&patterns).await?;
         self.run.describe_tables(&mut known, &logs).await?;

@@ -16,6 +16,7 @@ use crate::{
     logs,
     outcome::LogDescription,
     retention::{self, AT_ONCE, Retention},
+    schedule::Refusal,
     table::Row,
     types::{Incarnation, LogName, Offset},
     view::View,
@@ -68,6 +69,9 @@ impl Replicated for SetCleanup {
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
         let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
+        if log.is_schedule() {
+            return Ok(Done::refused(Some(&log), Refusal::Setting(self.name.clone()).into()));
+        }
         adopt(session, &mut log)?;
         set_cleanup(session, &mut log, Cleanup { policy: self.policy, first_offset: Offset(0) });
         let table = log.table.as_deref_mut().expect("a log with a policy is a table");

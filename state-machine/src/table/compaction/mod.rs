@@ -76,7 +76,7 @@ pub(crate) fn adopt_with<V>(
         cleared_to: first_offset,
         ..Compaction::default()
     });
-    if is_topic {
+    if is_topic && !table.limits.schedule {
         make_topic(session, table);
     }
 }

@@ -62,7 +62,7 @@ pub(super) fn step<V: View>(
         session.writes.delete(keys::row_by_offset(of, row.offset));
         session.set_row(key.clone(), None);
         session.copied_bytes += stored.len();
-        store::put(session, of, &row, &RowHead::of(&row, place));
+        store::put(session, of, &row, &RowHead::in_table(&row, place, table));
     }
     let next = page.last().map(|(key, _)| [&key[keys::OF_INCARNATION_BYTES..], &[0]].concat());
     table.state_mut().move_from = next.map(Bytes::from);

@@ -167,7 +167,8 @@ impl Verifier<'_> {
         let wanted = &self.args.logs;
         logs.retain(|name, log| {
             let topic = Mark::of(&log.info).map(|mark| mark.topic);
-            let selects = |p: &String| patterns::matches(p, name) || topic == Some(p.as_str());
+            let selects =
+                |p: &String| patterns::includes(p, &log.info) || topic == Some(p.as_str());
             only.is_none_or(|only| only.contains(name))
                 && (wanted.is_empty() || wanted.iter().any(selects))
         });

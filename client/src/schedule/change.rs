@@ -1,0 +1,199 @@
+//! Adds and cancels scheduled records.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, stream};
+
+use super::{
+    Schedule, When, row,
+    tables::{CONCURRENCY, Found, is_gone},
+};
+use crate::{
+    AppendOptions, Consistency, ProducerId,
+    batch::{Batch, BatchBuilder, Record, RecordDetails, Records},
+    errors::{Effect, Error, ErrorKind, Result},
+    table::Table,
+    topic::{Topic, partition_for},
+};
+
+fn id_of(producer: ProducerId) -> Bytes {
+    producer.to_string().into()
+}
+
+impl Schedule {
+    /// Schedules a record, exactly once, and returns its id. Without an `id` it draws a random one.
+    /// A record that waits under the same id is replaced. In a topic, the record's key chooses the
+    /// partition, or else its id does.
+    ///
+    /// It needs the permission `append` on the schedule, and `view` or `append` on the log. The
+    /// first call creates the schedule, and also needs `create` on that, and `append` and
+    /// `configure` on the log. In a topic, an `id` also needs `read` on all schedules.
+    ///
+    /// # Errors
+    /// - [`LogNotFound`](ErrorKind::LogNotFound)
+    /// - [`Invalid`](ErrorKind::Invalid) if the log is a table, compacted or fenced, or if the id is empty
+    /// - [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.10.0
+    /// - those of [`Write::commit`](crate::table::Write::commit)
+    pub async fn append(
+        &self,
+        record: impl Into<Record>,
+        when: When,
+        id: Option<Bytes>,
+    ) -> Result<Bytes> {
+        self.append_detailed(record.into(), &RecordDetails::default(), when, id).await
+    }
+
+    /// Like [`Self::append`], for a record with its own timestamp, or with null headers.
+    ///
+    /// # Errors
+    /// The same as [`Self::append`].
+    pub async fn append_detailed(
+        &self,
+        record: Record,
+        details: &RecordDetails,
+        when: When,
+        id: Option<Bytes>,
+    ) -> Result<Bytes> {
+        let chosen_id = id.or(self.producer_id.map(id_of));
+        let may_be_waiting = chosen_id.is_some();
+        let id = chosen_id.unwrap_or_else(|| id_of(ProducerId::random()));
+        let routed_by = record.key.clone().unwrap_or_else(|| id.clone());
+        let mut rows = BatchBuilder::new();
+        row::push(&mut rows, id.clone(), record, details.clone(), when)?;
+        let topic = self.topic().boxed().await?;
+        let partition = partition_for(&routed_by, topic.partitions);
+        self.write(&topic, partition, rows.build()?).boxed().await?;
+        if may_be_waiting && topic.partitions > 1 {
+            self.remove_replaced(&topic, partition, &id).boxed().await?;
+        }
+        Ok(id)
+    }
+
+    /// Schedules the records of a batch for the same time, and returns their random ids in order.
+    /// Each partition gets its records in that order, all or none.
+    ///
+    /// # Errors
+    /// The same as [`Self::append`]. The effect is unknown if other partitions have got their records.
+    pub async fn append_batch(&self, batch: &Batch, when: When) -> Result<Vec<Bytes>> {
+        if self.producer_id.is_some() {
+            return Err(Error::invalid("with a producer id, schedule one record in each call"));
+        }
+        let topic = self.topic().boxed().await?;
+        let mut ids = Vec::new();
+        let mut parts = BTreeMap::<u32, BatchBuilder>::new();
+        let mut records = Records::of(batch.bytes().clone());
+        while let Some(record) = records.next_wire().transpose()? {
+            let id = id_of(ProducerId::random());
+            let partition = partition_for(record.key.as_ref().unwrap_or(&id), topic.partitions);
+            let details = RecordDetails::of(&record);
+            let rows = parts.entry(partition).or_default();
+            row::push(rows, id.clone(), Record::from_wire(record), details, when)?;
+            ids.push(id);
+        }
+        for (written, (partition, rows)) in parts.into_iter().enumerate() {
+            let result = self.write(&topic, partition, rows.build()?).boxed().await;
+            result.map_err(|error| match written {
+                0 => error,
+                _ => error.with_effect(Effect::Unknown),
+            })?;
+        }
+        Ok(ids)
+    }
+
+    /// Like [`Self::append`] with an id, for the one record in a batch.
+    ///
+    /// # Errors
+    /// The same as [`Self::append`], and [`Invalid`](ErrorKind::Invalid) unless the batch has one record.
+    pub async fn append_encoded(&self, batch: &Batch, when: When, id: Bytes) -> Result<Bytes> {
+        let first = Records::of(batch.bytes().clone()).next_wire().transpose()?;
+        let Some(record) = first.filter(|_| batch.record_count() == 1) else {
+            return Err(Error::invalid("an id names exactly one record"));
+        };
+        let details = RecordDetails::of(&record);
+        self.append_detailed(Record::from_wire(record), &details, when, Some(id)).await
+    }
+
+    /// Cancels a record. Returns `true` if that came in time, so that the log never gets it, and
+    /// `false` if no record waits under this id. It needs `append` and `read` on the schedule.
+    ///
+    /// # Errors
+    /// [`LogNotFound`](ErrorKind::LogNotFound), and those of [`Write::commit`](crate::table::Write::commit).
+    pub async fn cancel(&self, id: impl Into<Bytes>) -> Result<bool> {
+        let id = id.into();
+        row::check_id(&id)?;
+        let schedules = self.find_all().boxed().await?;
+        // A repeated call has to reach the log's memory of the first one, although the row is gone.
+        let looks_first = schedules.len() > 1 && self.producer_id.is_none();
+        self.remove(schedules, &id, looks_first).boxed().await
+    }
+
+    fn options(&self) -> AppendOptions {
+        AppendOptions { producer: self.producer_id.map(|id| (id, 0)), ..AppendOptions::default() }
+    }
+
+    async fn write(&self, topic: &Topic, partition: u32, rows: Batch) -> Result<()> {
+        let attempt = || async {
+            // Whatever has happened to the creation, no record was scheduled.
+            let table = self.find_or_create(topic, partition).await;
+            let table = table.map_err(|error| error.with_effect(Effect::None))?;
+            table.write().batch(rows.clone()).options(self.options()).commit().await
+        };
+        let written = match attempt().await {
+            Err(error) if is_gone(&error) && error.effect() == Effect::None => attempt().await,
+            written => written,
+        };
+        written.map(drop).map_err(|error| self.about(partition, error))
+    }
+
+    /// Cancels the earlier record of an id, which another key or a growth may have left in another
+    /// partition. This follows the write, so that a failure loses neither record.
+    async fn remove_replaced(&self, topic: &Topic, written_to: u32, id: &Bytes) -> Result<()> {
+        let others = (0..topic.partitions).filter(|partition| *partition != written_to).collect();
+        // The producer id belongs to the write.
+        let plain = Self { producer_id: None, ..self.clone() };
+        let removed = async { plain.remove(plain.find_among(others).await?, id, true).await };
+        removed.await.map(drop).map_err(|error| {
+            let message = format!(
+                "the record was scheduled, but an earlier one with its id may still wait: {}",
+                error.message()
+            );
+            error.with_message(message).with_effect(Effect::Applied)
+        })
+    }
+
+    /// Returns whether any of the schedules had the row.
+    async fn remove(&self, schedules: Vec<Found>, id: &Bytes, looks_first: bool) -> Result<bool> {
+        let remove = |Found { partition, table }| async move {
+            let removed = self.remove_from(&table, id, looks_first).await;
+            removed.map_err(|error| self.about(partition, error))
+        };
+        let results: Vec<Result<bool>> =
+            stream::iter(schedules).map(remove).buffered(CONCURRENCY).collect().await;
+        let has_removed = results.iter().any(|result| matches!(result, Ok(true)));
+        let is_uncertain = |error: &Error| error.effect() != Effect::None;
+        let errors = results.into_iter().filter_map(Result::err);
+        match errors.max_by_key(is_uncertain) {
+            None => Ok(has_removed),
+            Some(error) if has_removed => Err(error.with_effect(Effect::Unknown)),
+            Some(error) => Err(error),
+        }
+    }
+
+    async fn remove_from(&self, table: &Table, id: &Bytes, looks_first: bool) -> Result<bool> {
+        let removed = async {
+            let current = Consistency::linearizable();
+            if looks_first && table.get(id.clone(), &current).await?.row.is_none() {
+                return Ok(false);
+            }
+            let write = table.write().if_present(id.clone()).delete(id.clone());
+            write.options(self.options()).commit().await.map(|_| true)
+        };
+        match removed.await {
+            // The log would have recognised an earlier attempt that had taken effect.
+            Err(error) if error.kind() == ErrorKind::KeyMismatch => Ok(false),
+            Err(error) if is_gone(&error) && error.effect() == Effect::None => Ok(false),
+            removed => removed,
+        }
+    }
+}

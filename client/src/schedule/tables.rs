@@ -1,0 +1,122 @@
+//! Finds and creates the schedules of a log's partitions.
+
+use futures::{StreamExt, stream};
+use quorate_proto::{schedules, v1 as wire};
+
+use super::Schedule;
+use crate::{
+    Attributes, Consistency, LogInfo, LogOptions,
+    errors::{Error, ErrorKind, Result},
+    table::Table,
+    topic::{Topic, TopicError, log_name},
+};
+
+/// Partitions that are asked at the same time.
+pub(super) const CONCURRENCY: usize = 32;
+
+/// The schedule of one partition.
+pub(super) struct Found {
+    pub partition: u32,
+    /// Pinned to the incarnation that is known to be a schedule. In another table, the rows would
+    /// expire without being delivered.
+    pub table: Table,
+}
+
+/// Whether a schedule was deleted after it was found. An empty one is deleted with its log.
+pub(super) fn is_gone(error: &Error) -> bool {
+    matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::LogRecreated)
+}
+
+impl Schedule {
+    pub(super) async fn topic(&self) -> Result<Topic> {
+        self.client.topics().find(&self.log).await.map_err(TopicError::into_error)
+    }
+
+    fn name_of(&self, partition: u32) -> Result<String> {
+        let log = log_name(&self.log, partition);
+        schedules::name_for(&log).ok_or_else(|| {
+            Error::invalid(format!(
+                "log {log:?} can't have scheduled records: its name is too long for the name of a \
+                 schedule, or has a }} without a {{tag}}"
+            ))
+        })
+    }
+
+    fn pinned(&self, log: &LogInfo) -> Option<Table> {
+        log.schedule_target().map(|_| self.client.table(&log.name).incarnation(log.incarnation))
+    }
+
+    async fn find(&self, partition: u32) -> Result<Option<Table>> {
+        let name = self.name_of(partition)?;
+        match self.client.describe_log(&name, &Consistency::linearizable()).await {
+            Ok((log, _)) => Ok(self.pinned(&log)),
+            Err(error) if error.kind() == ErrorKind::LogNotFound => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// The schedules that these partitions have, in their order.
+    pub(super) async fn find_among(&self, partitions: Vec<u32>) -> Result<Vec<Found>> {
+        let find = |partition| async move { (partition, self.find(partition).await) };
+        let mut answers = stream::iter(partitions).map(find).buffered(CONCURRENCY);
+        let mut found = Vec::new();
+        while let Some((partition, table)) = answers.next().await {
+            let table = table.map_err(|error| self.about(partition, error))?;
+            found.extend(table.map(|table| Found { partition, table }));
+        }
+        Ok(found)
+    }
+
+    /// All schedules of the log or topic. A restore can bring back a schedule without its log.
+    pub(super) async fn find_all(&self) -> Result<Vec<Found>> {
+        match self.topic().await {
+            Ok(topic) => self.find_among((0..topic.partitions).collect()).await,
+            Err(error) if error.kind() == ErrorKind::LogNotFound => {
+                let found = self.find_among(vec![0]).await?;
+                if found.is_empty() { Err(error) } else { Ok(found) }
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Names the partition in an error, unless it is the first.
+    pub(super) fn about(&self, partition: u32, error: Error) -> Error {
+        if partition == 0 {
+            return error;
+        }
+        let message = format!("partition {partition} of {}: {}", self.log, error.message());
+        error.with_message(message)
+    }
+
+    pub(super) async fn find_or_create(&self, topic: &Topic, partition: u32) -> Result<Table> {
+        if let Some(table) = self.find(partition).await? {
+            return Ok(table);
+        }
+        // Another log may have the name of a lost partition.
+        self.client.topics().partition(topic, partition).await.map_err(TopicError::into_error)?;
+        let name = self.name_of(partition)?;
+        let options = LogOptions { if_absent: true, ..LogOptions::default() };
+        let limits = wire::TableLimits { schedule: true, ..Default::default() };
+        let attributes = Attributes::new();
+        let created = self.client.create(&name, &options, None, Some(limits), &attributes).await;
+        let created = created.map_err(|error| match error.kind() {
+            ErrorKind::LogExists => error.with_message(format!(
+                "a log that is not a schedule has the name {name:?}, so nothing was scheduled; \
+                 delete it, or use another log"
+            )),
+            _ => error,
+        })?;
+        if let Some(table) = self.pinned(&created.log) {
+            return Ok(table);
+        }
+        // An older node has ignored the flag, and its table would be in the way after the upgrade.
+        let mut message =
+            "nothing was scheduled, because that needs version 0.10.0 on all nodes".to_owned();
+        if created.created
+            && let Err(error) = self.client.delete_log(&name, Some(created.log.incarnation)).await
+        {
+            message += &format!(". Delete the empty table {name:?} ({})", error.message());
+        }
+        Err(Error::of(ErrorKind::Unsupported, message))
+    }
+}
