@@ -74,7 +74,7 @@ func checkSchedule(t topicTest) {
 func checkReplacedSchedule(t topicTest) {
 	schedule := t.client.Schedule(t.topic)
 	// With three partitions, these keys are in different ones.
-	for _, key := range []string{"a", "abc", "21"} {
+	for _, key := range []string{"ada", "bob", "cy"} {
 		check(t, second(schedule.Append(t.ctx, quorate.Put(key, []byte(key)), quorate.DueIn(time.Hour), "order")))
 		t.expect(t.waiting(), fmt.Sprintf("[%d:order=%s]", quorate.PartitionFor([]byte(key), 3), key))
 	}

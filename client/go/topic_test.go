@@ -278,7 +278,7 @@ func checkTopicDeadLetters(t topicTest) {
 	groups := map[uint32]bool{}
 	for _, partition := range info.Partitions {
 		groups[partition.Group] = true
-		cursor, err := t.client.DescribeCursor(t.ctx, partition.Name, "billing", quorate.Consistency{})
+		cursor, err := t.client.AsLogs().DescribeCursor(t.ctx, partition.Name, "billing", quorate.Consistency{})
 		check(t, err)
 		if cursor.BehindRecords != 0 || cursor.DeadLetters != partition.NextOffset {
 			t.Errorf("%s has the cursor %+v", partition.Name, cursor)
@@ -349,7 +349,7 @@ func checkLastAttempts(t topicTest) {
 	check(t, err)
 	// This uses an attempt in each partition, as a crash does.
 	for _, partition := range info.Partitions {
-		claimed, err := t.client.Claim(t.ctx, partition.Name, "billing", quorate.ClaimOptions{Create: true})
+		claimed, err := t.client.AsLogs().Claim(t.ctx, partition.Name, "billing", quorate.ClaimOptions{Create: true})
 		check(t, err)
 		release := quorate.Acknowledgement{Log: partition.Name, Cursor: "billing", Claim: claimed.Claim, Release: true}
 		_, err = t.client.Acknowledge(t.ctx, release)
@@ -361,7 +361,7 @@ func checkLastAttempts(t topicTest) {
 	t.until("the worker has all partitions", func() bool { return len(worker.Partitions()) == 6 })
 	claims := 0
 	for _, partition := range info.Partitions {
-		cursor, err := t.client.DescribeCursor(t.ctx, partition.Name, "billing", quorate.Consistency{})
+		cursor, err := t.client.AsLogs().DescribeCursor(t.ctx, partition.Name, "billing", quorate.Consistency{})
 		check(t, err)
 		claims += len(cursor.Claims)
 	}

@@ -12,7 +12,7 @@ import (
 	"quorate"
 )
 
-// With four partitions, the new keys ada, bob, dan and abc go to the partitions 2, 2, 1 and 3.
+// With four partitions, the new keys ada, bob, dan and abc go to the partitions 1, 2, 1 and 3.
 func createCompactedTopic(t topicTest) {
 	t.command("topic", "create", t.topic, "--partitions", "4", "--table")
 }
@@ -143,19 +143,19 @@ func checkSeveralRows(t topicTest) {
 
 func checkWritesOfOneLog(t topicTest) {
 	users := t.client.Table(t.topic)
-	apart := []quorate.Record{quorate.Put("abc", nil), quorate.Put("dan", nil)}
+	apart := []quorate.Record{quorate.Put("abc", nil), quorate.Put("bob", nil)}
 	_, err := users.Write(t.ctx, apart, quorate.AppendOptions{})
 	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
 	_, err = users.Write(t.ctx, apart[:1], quorate.AppendOptions{ExpectedOffset: new(uint64(0))})
 	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
 	t.expect(t.scan(quorate.ScanOptions{}), "[]")
 
-	together := []quorate.Record{quorate.Put("ada", nil), quorate.Put("bob", nil)}
+	together := []quorate.Record{quorate.Put("ada", nil), quorate.Put("dan", nil)}
 	_, err = t.client.WriteTables(t.ctx, quorate.AppendPart{Log: t.topic, Records: together})
 	check(t, err)
 	_, err = users.Partition(0).Write(t.ctx, apart, quorate.AppendOptions{ExpectedOffset: new(uint64(0))})
 	check(t, err)
-	t.expect(t.scan(quorate.ScanOptions{}), "[0:abc= 2:ada= 2:bob= 0:dan=]")
+	t.expect(t.scan(quorate.ScanOptions{}), "[0:abc= 1:ada= 0:bob= 1:dan=]")
 }
 
 func checkKeysOfLostPartition(t topicTest) {
