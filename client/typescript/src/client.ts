@@ -16,7 +16,7 @@ import { acknowledge, type Acknowledgement, claim, type Claimed, type ClaimOptio
 import * as cursors from "./cursors.js";
 import { invalid } from "./errors.js";
 import { Gateways, type OtherGateway } from "./gateways.js";
-import type { Transport } from "./http.js";
+import { partitionLog, type Transport } from "./http.js";
 import type { Lock } from "./lock.js";
 import { type LockOptions, LockRequest, type TryLockOptions } from "./lock-request.js";
 import * as logs from "./logs.js";
@@ -47,6 +47,11 @@ export interface Options extends Durability {
   timeoutMs?: number;
   /** In place of the global `fetch`. */
   fetch?: typeof fetch;
+}
+
+/** Which partition of a topic a call uses. */
+export interface InPartition {
+  partition?: number;
 }
 
 /** Settings of a producer. */
@@ -134,7 +139,7 @@ export class Quorate {
   }
 
   /** Returns a handle for the rows of a table, or of one of its partitions. `putLog(name, { table: {} })` creates a table. */
-  table(name: string, options: { partition?: number } = {}): Table {
+  table(name: string, options: InPartition = {}): Table {
     checkFields("the options of table", options, ["partition"]);
     return new Table(this.#watching(name, "scanTopic or tailTopic", options), this.#atomic, name, options.partition);
   }
@@ -176,8 +181,9 @@ export class Quorate {
   }
 
   /** Returns the cursors of a log, by name. */
-  cursors(log: string): Promise<cursors.Cursor[]> {
-    return cursors.describeCursors(this.#watching(log, "listCursors({ topic })"), log);
+  async cursors(log: string, options: InPartition = {}): Promise<cursors.Cursor[]> {
+    checkFields("the options of cursors", options, ["partition"]);
+    return cursors.describeCursors(this.#watching(log, "listCursors({ topic })", options), partitionLog(log, options.partition));
   }
 
   /** Yields the cursors of many logs, sorted by log and then by name. */
@@ -186,8 +192,10 @@ export class Quorate {
   }
 
   /** Describes a cursor. */
-  cursor(log: string, cursor: string): Promise<cursors.Cursor> {
-    return cursors.describeCursor(this.#watching(log, "listCursors({ topic }) or rewindTopic"), log, cursor);
+  async cursor(log: string, cursor: string, options: InPartition = {}): Promise<cursors.Cursor> {
+    checkFields("the options of a call on a cursor", options, ["partition"]);
+    const transport = this.#watching(log, "listCursors({ topic }) or rewindTopic", options);
+    return cursors.describeCursor(transport, partitionLog(log, options.partition), cursor);
   }
 
   /** Creates a cursor, or changes the one that exists. */
@@ -196,12 +204,12 @@ export class Quorate {
   }
 
   /** Moves a cursor that exists. Its workers lose their claims. */
-  async moveCursor(log: string, cursor: string, to: cursors.Place): Promise<cursors.Cursor> {
+  async moveCursor(log: string, cursor: string, to: cursors.Place, options: InPartition = {}): Promise<cursors.Cursor> {
     if (!["string", "number"].includes(typeof to)) {
       throw invalid('a cursor can be moved to "oldest", "end" or an offset');
     }
-    const { mode } = await this.cursor(log, cursor);
-    return this.putCursor(log, cursor, { mode, to });
+    const { mode } = await this.cursor(log, cursor, options);
+    return this.putCursor(partitionLog(log, options.partition), cursor, { mode, to });
   }
 
   /** Deletes a cursor. Its workers end with `CURSOR_NOT_FOUND`. */
@@ -319,7 +327,7 @@ export class Quorate {
   }
 
   /** For a call that covers one log. Its options are checked later, so they may be anything. */
-  #watching(log: string, instead: string, options?: { partition?: number }): Transport {
+  #watching(log: string, instead: string, options?: InPartition): Transport {
     return this.#warnings.watch(this.#transport, log, instead, options?.partition);
   }
 }

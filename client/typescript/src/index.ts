@@ -32,7 +32,7 @@ export type {
   Missed,
 } from "./claims.js";
 export { Quorate } from "./client.js";
-export type { Options, ProducerOptions } from "./client.js";
+export type { InPartition, Options, ProducerOptions } from "./client.js";
 export type { Cursor, CursorJobs, CursorMode, CursorQuery, CursorSettings, Hold, ListedCursor, Place } from "./cursors.js";
 export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";

@@ -118,7 +118,7 @@ export function jobs(real: RealGateway): void {
     const options = { jobTimeoutMs: 50, retryDelay: { firstMs: HOUR_MS, longestMs: HOUR_MS } };
     const worker = await quorate.consumeTopic("timed-jobs", "c", { ...options, onJobTimeout: (record) => timedOut.push(record) });
     test.after(() => worker.close());
-    const claimed = async (log: string) => (await quorate.cursors(log))[0]?.claims.some(({ leaseLeftMs }) => leaseLeftMs > 1000);
+    const claimed = async (log: string) => (await quorate.cursors(log, { partition: 0 }))[0]?.claims.some(({ leaseLeftMs }) => leaseLeftMs > 1000);
     await until("both partitions are claimed", async () => (await claimed("timed-jobs")) === true && (await claimed("timed-jobs/1")) === true);
     for (const count of [1, 2]) {
       const delivery = await next(worker);

@@ -10,7 +10,11 @@ const KEYS = Array.from({ length: 12 }, (_, at) => `u${at}`);
 const COMPACT = { "cleanup.policy": "compact" };
 
 const place = ({ partition, offset }: TopicRecord): string => `${partition}@${offset}`;
-const keyOf = (partition: number): string => KEYS.find((key) => partitionFor(key, 4) === partition) ?? assert.fail("no such key");
+
+/** A key that belongs in this one of four partitions. */
+function keyOf(partition: number, from = 0): string {
+  return partitionFor(`u${from}`, 4) === partition ? `u${from}` : keyOf(partition, from + 1);
+}
 
 /** Returns a function that lists the warnings so far. */
 function warnings(test: TestContext): () => string[] {
@@ -105,7 +109,8 @@ export function wholeTopics(real: RealGateway): void {
       ["scanTopic", (client, where) => collect(client.table(topic, where).scan())],
       ["tailTopic", (client, where) => collect(client.table(topic, where).follow(), 1)],
       ["consumeTopic", async (client, where) => (await client.consume(topic, "c", where)).close()],
-      ["listCursors", (client, where) => ("partition" in where ? Promise.resolve() : client.cursors(topic))],
+      ["listCursors", (client, where) => client.cursors(topic, where)],
+      ["rewindTopic", (client, where) => client.moveCursor(topic, "c", "oldest", where)],
     ];
     for (const [earlier, [instead, call]] of calls.entries()) {
       const client = new Quorate(real.url);

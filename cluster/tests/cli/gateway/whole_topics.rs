@@ -57,7 +57,7 @@ fn pages_of_a_topic_have_each_record_row_and_cursor_once() {
 #[test]
 fn an_answer_says_what_it_leaves_out_and_a_topics_worker_gets_the_compacted_records() {
     let (cluster, gateway) = with_users();
-    cluster.ok(&["log", "trim", "users", "--before", "3", "--yes"]);
+    cluster.ok(&["log", "trim", "users", "--before", "3"]);
     let read = gateway.get("/v1/logs/users/records");
     assert_eq!(read.header("quorate-partitions"), Some("2"));
     assert_eq!(read.header("quorate-skips-compacted"), Some("true"));
