@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Plays the scenarios with every SDK that can run here, and says which ones can't. QUORATE_BIN_DIR is the folder in which
-# cargo has built `quorate`, `quorate-node`, and what the Rust and the Python SDK need. With --faults, the SDKs are
+# Plays the scenarios through every way in that can run here, and says which ones can't. QUORATE_BIN_DIR is the folder in
+# which cargo has built `quorate`, `quorate-node`, and what the Rust and the Python SDK need. With --faults, the SDKs are
 # clients of the fault suite instead.
 set -euo pipefail
 : "${QUORATE_BIN_DIR:?must name the folder with quorate and quorate-node}"
@@ -36,8 +36,17 @@ if [[ ${1:-} == --faults ]]; then
   exit
 fi
 
+others=(--cli --http)
+code=0
+command=$(./runner.sh kafka-scenarios "$work" 2>"$work/why") || code=$?
+case $code in
+  0) others+=(--kafka "$command") ;;
+  3) echo "SKIPPED go: no scenarios through Kafka, because $(<"$work/why")" ;;
+  *) cat "$work/why" >&2; exit 1 ;;
+esac
+
 title 'the checker'
 "$python" -m unittest --quiet test_checker
 
 title 'scenarios'
-"$python" run.py --self-test "${sdks[@]}" "$@"
+"$python" run.py --self-test "${sdks[@]}" "${others[@]}" "$@"

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Plays the scenarios with the SDKs that are given, and checks what is in the logs afterwards. See README.md."""
+"""Plays the scenarios through each way in, and checks what is in the logs afterwards. See README.md."""
 
 from __future__ import annotations
 
@@ -10,12 +10,13 @@ import shutil
 import sys
 import tempfile
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
 
 from harness.cluster import Cluster
-from harness.play import Sdk, play
+from harness.play import COMMAND_LINE, PLAIN_HTTP, Outcome, Way, play
 from harness.runner import Silent
 from harness.scenario import Scenario, load
 
@@ -32,6 +33,9 @@ def main() -> int:
     parser.add_argument(
         "--sdk", action="append", default=[], metavar="NAME=COMMAND", help="an SDK, and its runner; can be repeated"
     )
+    parser.add_argument("--cli", action="store_true", help="also through the command line")
+    parser.add_argument("--http", action="store_true", help="also through plain HTTP")
+    parser.add_argument("--kafka", metavar="COMMAND", help="also through Kafka's protocol, with this runner")
     parser.add_argument("--self-test", action="store_true", help="show that a careless client is caught")
     arguments = parser.parse_args()
     programs = os.environ.get("QUORATE_BIN_DIR")
@@ -39,7 +43,9 @@ def main() -> int:
         parser.error("QUORATE_BIN_DIR must name the folder with quorate and quorate-node")
     names = arguments.scenarios or sorted(path.stem for path in (_HERE / "scenarios").glob("*.json"))
     scenarios = [load(_HERE / "scenarios" / f"{name}.json") for name in names]
-    tests = [partial(_plays, sdk=_sdk(given), scenario=one) for given in arguments.sdk for one in scenarios]
+    tests = [partial(_plays, way=_sdk(given), scenario=one) for given in arguments.sdk for one in scenarios]
+    for way in _other_ways(arguments):
+        tests += [partial(_plays, way=way, scenario=one) for one in scenarios if one.every_way]
     if arguments.self_test:
         tests.append(partial(_catches_a_careless_client))
     clusters = min(_CLUSTERS, len(tests))
@@ -68,29 +74,46 @@ def main() -> int:
         return 0 if all([one.result() for one in running]) else 1
 
 
-def _sdk(given: str) -> Sdk:
+def _sdk(given: str) -> Way:
     name, command = given.split("=", 1)
     # The TypeScript client has no gRPC.
-    return Sdk(name, shlex.split(command), http=name == "typescript")
+    return Way(name, shlex.split(command), http=name == "typescript")
 
 
-def _plays(cluster: Cluster, sdk: Sdk, scenario: Scenario) -> bool:
+def _other_ways(arguments: argparse.Namespace) -> list[Way]:
+    ways = []
+    if arguments.cli:
+        ways.append(COMMAND_LINE)
+    if arguments.http:
+        ways.append(PLAIN_HTTP)
+    if arguments.kafka:
+        ways.append(Way("kafka", shlex.split(arguments.kafka)))
+    return ways
+
+
+def _plays(cluster: Cluster, way: Way, scenario: Scenario) -> bool:
     began = time.monotonic()
     try:
-        problems = play(cluster, sdk, scenario)
+        outcome = play(cluster, way, scenario)
     except Silent as silent:
-        problems = [str(silent)]
-    took = f"{time.monotonic() - began:.1f} s"
-    print(f"  {'✗' if problems else '✓'} {sdk.name} {scenario.name} ({took})", flush=True)
-    for problem in problems:
-        print(f"      {problem}", flush=True)
-    return not problems
+        outcome = Outcome([str(silent)])
+    heading = f"{way.name} {scenario.name} ({time.monotonic() - began:.1f} s)"
+    if outcome.problems:
+        heading = f"✗ {heading}"
+    elif outcome.lacking:
+        heading = f"- {heading}: passed {outcome.passed} of {outcome.passed + len(outcome.lacking)} steps"
+    else:
+        heading = f"✓ {heading}"
+    lacking = [f"lacks {reason} ({steps} of the steps)" for reason, steps in Counter(outcome.lacking).items()]
+    # One call, so that the lines of other clusters don't get in between.
+    print("\n      ".join([f"  {heading}", *outcome.problems, *lacking]) + "\n", end="", flush=True)
+    return not outcome.problems
 
 
 def _catches_a_careless_client(cluster: Cluster) -> bool:
     """It sends an append again when the answer is lost, without a sequence by which the log could deduplicate it."""
-    careless = Sdk("careless", [sys.executable, str(_HERE / "harness" / "careless.py")], http=True)
-    problems = play(cluster, careless, load(_HERE / "scenarios" / "appending.json"))
+    careless = Way("careless", [sys.executable, str(_HERE / "harness" / "careless.py")], http=True)
+    problems = play(cluster, careless, load(_HERE / "scenarios" / "appending.json")).problems
     caught = any("times" in problem for problem in problems)
     print("  ✓ a careless client is caught" if caught else f"  ✗ a careless client was NOT caught: {problems}")
     for problem in problems:

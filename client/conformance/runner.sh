@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Prints the command that starts the runner of an SDK, as a line for a shell:
-#   runner.sh rust|python|go|typescript|careless|kafka|kafka-kip848|kafka-java|kafka-librdkafka|careless-kafka FOLDER
+#   runner.sh rust|python|go|typescript|careless|kafka-scenarios|kafka|kafka-kip848|kafka-java|kafka-librdkafka|careless-kafka FOLDER
 # Quick builds go into the folder. If anything else is missing, it reports that and exits with 3.
 set -euo pipefail
 : "${QUORATE_BIN_DIR:?must name the folder in which cargo builds}"
@@ -38,6 +38,11 @@ case $sdk in
     go vet ./...
     go build -o "$folder/go" .
     command=("$folder/go")
+    ;;
+  kafka-scenarios)
+    command -v go >/dev/null || missing 'there is no go'
+    go -C kafka build -o "$folder/kafka-scenarios" ./scenarios
+    command=("$folder/kafka-scenarios")
     ;;
   kafka | kafka-kip848 | careless-kafka)
     command -v go >/dev/null || missing 'there is no go'

@@ -48,12 +48,14 @@ class Cluster:
             Proxy(_port(proxy), _port(node), self.at_nodes, http2=True)
             for proxy, node in zip(advertised, self._launcher.endpoints, strict=True)
         ]
-        self._gateway_port = reserve(2)
+        self._gateway_port = reserve(3)
         self._proxies.append(Proxy(self._gateway_port + 1, self._gateway_port, self.at_gateway, http2=False))
         self.endpoints = ",".join(advertised)
         """The proxies of the nodes, which the nodes themselves call their addresses."""
         self.gateway = f"http://127.0.0.1:{self._gateway_port + 1}"
         """The proxy of the gateway."""
+        self.kafka = f"127.0.0.1:{self._gateway_port + 2}"
+        """Where the gateway speaks Kafka's protocol. Faults happen between it and the nodes."""
 
     def start(self) -> None:
         """Returns when the nodes can do everything."""
@@ -61,7 +63,7 @@ class Cluster:
         self.quorate("log", "create", "first")
         # Until each node knows that the others have cursors, too.
         _until(lambda: self._try("cursor", "move", "first", "cursor", "--to", "end"), "the nodes have no cursors")
-        options = ("--listen", f"127.0.0.1:{self._gateway_port}", "--endpoints", self.endpoints)
+        options = ("--listen", f"127.0.0.1:{self._gateway_port}", "--kafka", self.kafka, "--endpoints", self.endpoints)
         gateway = self._launcher.launch("gateway", "quorate", "gateway", *options)
         self._servers.append(gateway)
         gateway.wait_until_ready()

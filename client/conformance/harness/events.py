@@ -8,6 +8,7 @@ from concurrent.futures import Future
 from itertools import count
 
 from .cluster import Cluster
+from .defaults import set_default
 from .faults import Fault, Faults, Message
 from .history import History
 from .runner import Runner
@@ -52,6 +53,7 @@ class Events:
             "fence the log": _before(self._fence),
             "recreate the log": _before(self._recreate),
             "delete partition 2": _before(self._delete_partition),
+            "make a week the default retention": _before(self._set_default_retention),
         }
 
     def fault(self, name: str) -> Fault:
@@ -81,6 +83,10 @@ class Events:
     def _delete_partition(self) -> None:
         self._cluster.quorate("log", "delete", f"{self._log}/2", "--yes")
         self._history.forget("log/2")
+
+    def _set_default_retention(self) -> None:
+        # It stays for the cluster's later scenarios, which are too short to notice.
+        set_default(self._cluster.kafka, "log.retention.ms", "604800000")
 
     def _recreate(self) -> None:
         self._cluster.quorate("log", "delete", self._log, "--yes")

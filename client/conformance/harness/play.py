@@ -1,105 +1,144 @@
-"""Plays a scenario with an SDK."""
+"""Plays a scenario with an SDK, or through another way in."""
 
 from __future__ import annotations
 
-import json
+import sys
 import time
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import count
+from pathlib import Path
 
+from .answers import differences, unexpected
 from .cluster import Cluster
 from .events import Events
-from .faults import Plan
+from .faults import Faults, Plan
 from .history import History
 from .runner import Runner
 from .scenario import Call, Json, Scenario, Step
 
 
 @dataclass(frozen=True)
-class Sdk:
-    """An SDK, and the program that plays scenarios with it."""
+class Way:
+    """A way into the cluster, and the program that plays scenarios through it."""
 
     name: str
     command: list[str]
     http: bool = False
-    """Whether it speaks to the gateway."""
+    """Whether it speaks to the HTTP gateway."""
 
+
+@dataclass
+class Outcome:
+    """What a scenario has shown."""
+
+    problems: list[str] = field(default_factory=list)
+    passed: int = 0
+    """The number of steps that the way has played without a problem."""
+    lacking: list[str] = field(default_factory=list)
+    """For each step that the way lacks, the reason that its runner gave."""
+
+
+_WAYS = Path(__file__).resolve().parents[1] / "ways"
+
+COMMAND_LINE = Way("cli", [sys.executable, str(_WAYS / "command_line.py")])
+"""It also stands in for a way that lacks a change which later steps need."""
+
+PLAIN_HTTP = Way("http", [sys.executable, str(_WAYS / "plain_http.py")], http=True)
 
 _numbers = count(1)
 
 
-def play(cluster: Cluster, sdk: Sdk, scenario: Scenario) -> list[str]:
-    """Returns what is wrong."""
+def play(cluster: Cluster, way: Way, scenario: Scenario) -> Outcome:
+    """Plays all steps, and checks the logs."""
     cluster.start_missing()
-    name = f"{sdk.name}-{scenario.name}-{next(_numbers)}"
+    name = f"{way.name}-{scenario.name}-{next(_numbers)}"
     has_topic = any(call.command["do"] == "topic" for step in scenario.steps for call in step.calls)
     # With a common tag, all logs are in one group. A topic's name can't have one.
-    game = _Game(cluster, sdk, f"{name}." if has_topic else f"{{{name}}}/")
+    game = _Game(cluster, way, f"{name}." if has_topic else f"{{{name}}}/", keeps_history=not scenario.every_way)
     try:
         for number, step in enumerate(scenario.steps, 1):
             game.play(number, step)
     finally:
         game.end()
-    return game.problems + game.history.check(lambda log: cluster.values(game.prefix + log))
+    game.outcome.problems += game.history.check(lambda log: cluster.values(game.prefix + log))
+    return game.outcome
 
 
 class _Game:
-    def __init__(self, cluster: Cluster, sdk: Sdk, prefix: str) -> None:
+    def __init__(self, cluster: Cluster, way: Way, prefix: str, *, keeps_history: bool) -> None:
         self._cluster = cluster
-        self._sdk = sdk
-        self._faults = cluster.at_gateway if sdk.http else cluster.at_nodes
+        self._way = way
+        self._keeps_history = keeps_history
         self._runners: list[Runner] = []
+        self._stand_ins: list[Runner] = []
         self.prefix = prefix
-        self.problems: list[str] = []
+        self.outcome = Outcome()
         self.history = History()
-        self._events = Events(cluster, self._faults, f"{prefix}log", self._runners, self.history)
+        self._events = Events(cluster, self._faults_of(way), f"{prefix}log", self._runners, self.history)
 
     def play(self, number: int, step: Step) -> None:
-        """Plays a step, and records any problems."""
+        """Plays a step, and records its outcome."""
         if step.happens is not None:
             self._events.happen(step.happens)
-            return
-        self._runners[:] = [runner for runner in self._runners if not runner.killed]
-        while len(self._runners) < len(step.calls):
-            self._runners.append(Runner(self._sdk.command, self._addresses()))
+        elif step.quorate:
+            self._cluster.quorate(*(word.replace("LOG", f"{self.prefix}log") for word in step.quorate))
+        elif step.stand_in:
+            self._stand_in(number, step)
+        else:
+            known = len(self.outcome.problems)
+            reason = self._ask(number, step, self._way, self._runners)
+            if reason is None:
+                self.outcome.passed += len(self.outcome.problems) == known
+                return
+            self.outcome.lacking.append(reason)
+            if any(call.changes for call in step.calls):
+                self._stand_in(number, step)
+
+    def _stand_in(self, number: int, step: Step) -> None:
+        if reason := self._ask(number, step, COMMAND_LINE, self._stand_ins):
+            self.outcome.problems.append(f"step {number}: the command line can't stand in, since it lacks {reason}")
+
+    def _ask(self, number: int, step: Step, way: Way, runners: list[Runner]) -> str | None:
+        """Makes a step's calls and records any problems, or returns what the way lacks."""
+        runners[:] = [runner for runner in runners if not runner.killed]
+        while len(runners) < len(step.calls):
+            runners.append(Runner(way.command, self._environment(way)))
         for call in step.calls:
             if call.command["do"] == "trim":
                 self._cluster.remember(self._command(call)["log"])
-        self._faults.delay = step.delay_ms / 1000
-        sent = [self._plan(call) for call in step.calls]
+        faults = self._faults_of(way)
+        faults.delay = step.delay_ms / 1000
+        sent = [self._plan(call, faults) for call in step.calls]
         began = time.monotonic()
         with ThreadPoolExecutor() as pool:
-            answers = list(pool.map(Runner.ask, self._runners, map(self._command, step.calls)))
+            answers = list(pool.map(Runner.ask, runners, map(self._command, step.calls)))
         took_ms = (time.monotonic() - began) * 1000
         problems = [f"nothing has happened to {text!r}" for text in self._end_faults()]
         if took_ms < step.at_least_ms:
             problems.append(f"it has taken {took_ms:.0f} ms instead of at least {step.at_least_ms} ms")
         self._cluster.resume()
+        for answer in answers:
+            if "lacks" in answer:
+                return str(answer["lacks"])
         for call, answer, plans in zip(step.calls, answers, sent, strict=True):
             if "epoch" in answer:
                 self._events.epochs.append(answer["epoch"])
             repeated = any(plan.passed > 1 for plan in plans)
-            problems += _unexpected(call, answer, repeated=repeated) + self._differences(call, answer)
-            self.history.note(number, call.command, answer)
-        self.problems += [f"step {number}: {problem}" for problem in problems]
+            problems += unexpected(call, answer, repeated=repeated) or differences(call, answer, self.prefix)
+            if self._keeps_history:
+                self.history.note(number, call.command, answer)
+        where = f"step {number}" if way == self._way else f"step {number}, through the command line"
+        self.outcome.problems += [f"{where}: {problem}" for problem in problems]
+        return None
 
-    def _differences(self, call: Call, answer: Json) -> list[str]:
-        """Compares an answer with the fields that the scenario gives, in which log names have no prefix."""
-        actual = json.loads(json.dumps(answer).replace(self.prefix, ""))
-        if call.command.get("topic"):
-            # A topic promises an order only among the records of one key.
-            actual.get("done", []).sort(key=lambda value: value.partition(":")[0])
-        return [
-            f"{call.command['do']} returned {key} {actual.get(key)}, not {expected}"
-            for key, expected in call.answer.items()
-            if actual.get(key) != expected
-        ]
+    def _faults_of(self, way: Way) -> Faults:
+        return self._cluster.at_gateway if way.http else self._cluster.at_nodes
 
-    def _addresses(self) -> dict[str, str]:
-        if self._sdk.http:
+    def _environment(self, way: Way) -> dict[str, str]:
+        if way.http:
             return {"QUORATE_URL": self._cluster.gateway}
-        return {"QUORATE_ENDPOINTS": self._cluster.endpoints}
+        return {"QUORATE_ENDPOINTS": self._cluster.endpoints, "KAFKA_BROKERS": self._cluster.kafka}
 
     def _command(self, call: Call) -> Json:
         """What the runner gets."""
@@ -112,17 +151,17 @@ class _Game:
             command["since_ms"] = record["timestamp_ms"]
         return {key: self.prefix + value if key in ("log", "to") else value for key, value in command.items()}
 
-    def _plan(self, call: Call) -> list[Plan]:
+    def _plan(self, call: Call, faults: Faults) -> list[Plan]:
         """Begins with what happens during a call. Returns plans that count how often it is sent."""
         counting = []
         if records := call.command.get("records"):
-            for faults in self._cluster.at_nodes, self._cluster.at_gateway:
+            for counted in self._cluster.at_nodes, self._cluster.at_gateway:
                 counting.append(Plan(records[0], []))
-                faults.add_plan(counting[-1])
+                counted.add_plan(counting[-1])
         for text, names in call.faults.items():
-            self._faults.add_plan(Plan(text, [self._events.fault(name) for name in names]))
+            faults.add_plan(Plan(text, [self._events.fault(name) for name in names]))
         for text, name in call.always.items():
-            self._faults.add_plan(Plan(text, [], self._events.fault(name)))
+            faults.add_plan(Plan(text, [], self._events.fault(name)))
         return counting
 
     def _end_faults(self) -> list[str]:
@@ -132,21 +171,5 @@ class _Game:
         """Ends the clients."""
         self._end_faults()
         self._cluster.resume()
-        for runner in self._runners:
+        for runner in self._runners + self._stand_ins:
             runner.close()
-
-
-def _unexpected(call: Call, answer: Json, *, repeated: bool) -> list[str]:
-    """Compares an answer with what the scenario expects."""
-    name, wanted = call.command["do"], dict(call.error or {})
-    errors = [one["error"] for one in [answer, *answer.get("results", [])] if "error" in one]
-    if not errors:
-        return [f"{name} has succeeded, which is wrong: {answer}"] if wanted else []
-    if repeated and wanted.get("effect") == "NONE":
-        # The machine was so slow that the call was sent again. Then nobody can know what the first request does.
-        wanted["effect"] = ["NONE", "UNKNOWN"]
-    for error in errors:
-        agrees = [error[key] in (want if isinstance(want, list) else [want]) for key, want in wanted.items()]
-        if not agrees or not all(agrees):
-            return [f"{name} has failed: {error}"]
-    return []

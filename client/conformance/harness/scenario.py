@@ -26,7 +26,10 @@ COMMANDS = {
     "consume",
     "work",
     "topic",
+    "schedule",
 }
+
+_READING_CALLS = {"cursors", "differences", "get", "lag", "list", "read", "released", "scan", "settings", "tail"}
 
 
 @dataclass(frozen=True)
@@ -43,6 +46,16 @@ class Call:
     answer: Json = field(default_factory=dict)
     """Fields that the answer must have."""
 
+    @property
+    def name(self) -> str:
+        """What reports call it."""
+        return f"{self.command['do']} {self.command.get('call', '')}".rstrip()
+
+    @property
+    def changes(self) -> bool:
+        """Whether later steps may depend on it."""
+        return self.error is None and self.command.get("call") not in _READING_CALLS
+
 
 @dataclass(frozen=True)
 class Step:
@@ -53,6 +66,10 @@ class Step:
     delay_ms: int = 0
     at_least_ms: int = 0
     """How long the calls must take."""
+    quorate: list[str] = field(default_factory=list)
+    """The arguments of a command that runs between calls."""
+    stand_in: bool = False
+    """Whether the command line makes the call, instead of the way that is tested."""
 
 
 @dataclass(frozen=True)
@@ -62,19 +79,25 @@ class Scenario:
     name: str
     proves: str
     steps: list[Step]
+    every_way: bool = False
+    """Whether the command line, HTTP and Kafka play it too. Its own reads then take the place of the checker."""
 
 
 def load(path: Path) -> Scenario:
     """Reads a file."""
     content = json.loads(path.read_text())
-    return Scenario(path.stem, content["proves"], [_step(step) for step in content["steps"]])
+    steps = [_step(step) for step in content["steps"]]
+    return Scenario(path.stem, content["proves"], steps, content.get("every_way", False))
 
 
 def _step(step: Json) -> Step:
     if "happens" in step:
         return Step([], step["happens"])
+    if "quorate" in step:
+        return Step([], quorate=step["quorate"])
+    stand_in = step.pop("stand_in", False)
     calls = [_call(dict(call)) for call in step.get("together", [step])]
-    return Step(calls, delay_ms=step.get("delay_ms", 0), at_least_ms=step.get("at_least_ms", 0))
+    return Step(calls, delay_ms=step.get("delay_ms", 0), at_least_ms=step.get("at_least_ms", 0), stand_in=stand_in)
 
 
 def _call(step: Json) -> Call:

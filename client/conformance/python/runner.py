@@ -7,11 +7,13 @@ import json
 import logging
 import sys
 import uuid
+import warnings
 from collections.abc import Awaitable
 from contextlib import AsyncExitStack, suppress
 from typing import Any
 
 from lock import with_lock
+from schedules import call_schedule
 from tables import call_table, copy
 from topics import call_topic
 from workers import work
@@ -84,6 +86,8 @@ async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911, 
             return await append_multi(client, command)
         case "topic":
             return await call_topic(client, command)
+        case "schedule":
+            return await call_schedule(client, command)
         case other:
             return {"unsupported": other}
 
@@ -164,6 +168,8 @@ async def main() -> None:
     """Answers each line."""
     # It warns when a call waits, and here that is what calls are supposed to do.
     logging.getLogger("quorate").setLevel(logging.ERROR)
+    # The call `released` counts these.
+    warnings.simplefilter("ignore", quorate.TopicWarning)
     async with quorate.connect(timeout=60) as client:
         while line := await asyncio.to_thread(sys.stdin.readline):
             try:
