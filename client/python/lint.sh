@@ -20,6 +20,6 @@ types "${scripts[@]}"
 # The Kafka libraries are installed only for the long tier.
 types --ignore-missing-imports "$kafka"/{run.py,suite,python}
 cd ../conformance
-MYPYPATH=../python/python types run.py test_checker.py harness python/runner.py
+MYPYPATH=../python/python types run.py test_checker.py harness python/runner.py ways/*.py
 cd ../bench
 MYPYPATH=../python/python types run.py rates.py

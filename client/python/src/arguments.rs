@@ -49,6 +49,11 @@ pub fn count(name: &str, Number(count): Number) -> PyResult<u32> {
     }
 }
 
+/// A limit on the records or rows of a read.
+pub fn positive(name: &str, Number(limit): Number) -> PyResult<u64> {
+    if limit == 0 { Err(invalid(format!("{name} is at least 1"))) } else { Ok(limit) }
+}
+
 /// A time span in seconds.
 #[derive(Clone, Copy)]
 pub struct Seconds(pub Duration);

@@ -79,6 +79,7 @@ struct Origin {
 }
 
 /// The records of a batch that nobody has taken yet.
+#[derive(Clone)]
 pub struct Decoded {
     records: vec::IntoIter<Taken>,
     origin: Origin,

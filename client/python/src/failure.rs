@@ -4,13 +4,17 @@ use pyo3::{
     prelude::*,
     types::{PyBytes, PyDict},
 };
-use quorate_client::{Effect, Error, ErrorKind, LockHolder, OutboxError};
+use quorate_client::{Effect, Error, ErrorKind, LockHolder, OutboxError, topic::TopicError};
 
 /// Why a call failed.
 #[derive(Clone, Debug)]
 pub enum Failure {
     /// The SDK says why.
     Sdk(Error),
+    /// The same, for this partition of a topic.
+    Partition(u32, Error),
+    /// A list would lack the logs of the groups or the site in this message.
+    Incomplete(String),
     /// An outbox says why.
     Outbox(OutboxError),
     /// Another program holds the lock.
@@ -35,6 +39,12 @@ impl From<Error> for Failure {
     }
 }
 
+impl From<TopicError> for Failure {
+    fn from(error: TopicError) -> Self {
+        Self::Sdk(error.into_error())
+    }
+}
+
 impl From<OutboxError> for Failure {
     fn from(error: OutboxError) -> Self {
         Self::Outbox(error)
@@ -50,7 +60,11 @@ impl From<Failure> for PyErr {
 impl Failure {
     pub fn to_error(&self, py: Python<'_>) -> PyErr {
         let error = match self {
-            Self::Sdk(error) => of_sdk(py, error),
+            Self::Sdk(error) => of_sdk(py, error, &error.to_string()),
+            Self::Partition(index, error) => {
+                of_sdk(py, error, &format!("partition {index}: {error}"))
+            }
+            Self::Incomplete(message) => outage(py, message),
             Self::Outbox(error) => of_outbox(py, error),
             Self::Taken(holder) => of_holder(py, holder),
             Self::Invalid(message) => of_binding(py, "Invalid", message),
@@ -95,6 +109,13 @@ fn refusal(py: Python<'_>, kind: ErrorKind, effect: &str, message: &str) -> PyRe
     from_sdk(py, message, kind, &fields)
 }
 
+fn outage(py: Python<'_>, message: &str) -> PyResult<PyErr> {
+    let fields = PyDict::new(py);
+    fields.set_item("effect", "NONE")?;
+    fields.set_item("retryable", true)?;
+    from_sdk(py, message, ErrorKind::Unavailable, &fields)
+}
+
 fn from_sdk(
     py: Python<'_>,
     message: &str,
@@ -116,7 +137,7 @@ fn of_holder(py: Python<'_>, holder: &LockHolder) -> PyResult<PyErr> {
 
 fn of_outbox(py: Python<'_>, error: &OutboxError) -> PyResult<PyErr> {
     let (reason, kind, effect) = match error {
-        OutboxError::Refused(error) => return of_sdk(py, error),
+        OutboxError::Refused(error) => return of_sdk(py, error, &error.to_string()),
         OutboxError::Closed => return of_binding(py, "Closed", &error.to_string()),
         OutboxError::Locked => ("locked", "CONFLICT", "NONE"),
         OutboxError::Unusable(_) => ("unusable", "INVALID", "NONE"),
@@ -135,7 +156,7 @@ fn of_outbox(py: Python<'_>, error: &OutboxError) -> PyResult<PyErr> {
     Ok(PyErr::from_value(error))
 }
 
-fn of_sdk(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
+fn of_sdk(py: Python<'_>, error: &Error, message: &str) -> PyResult<PyErr> {
     let fields = PyDict::new(py);
     let effect = match error.effect() {
         Effect::None => "NONE",
@@ -155,5 +176,5 @@ fn of_sdk(py: Python<'_>, error: &Error) -> PyResult<PyErr> {
     fields.set_item("key", error.key().map(|key| PyBytes::new(py, key)))?;
     fields.set_item("key_offset", error.key_offset())?;
     fields.set_item("age", error.age().map(|age| age.as_secs_f64()))?;
-    from_sdk(py, &error.to_string(), error.kind(), &fields)
+    from_sdk(py, message, error.kind(), &fields)
 }

@@ -11,11 +11,11 @@
 //! | `pending`, `event_loop` | results on their way, to threads that block and to asyncio |
 //! | `client`, `work` | the client and its single calls; what it delivers before it closes |
 //! | `claims` | plain claims and acknowledgements |
-//! | `producer`, `topic_producer`, `feed`, `consumer`, `session`, `merged`, `outbox`, `table`, `lock` | what a client opens |
+//! | `producer`, `topic_producer`, `feed`, `stream`, `consumer`, `session`, `merged`, `outbox`, `table`, `lock` | what a client opens |
 //! | `begun` | which records of a delivery Python has begun |
 //! | `record`, `packing`, `arguments`, `site` | from Python's values to the SDK's |
-//! | `results`, `batch`, `failure` | from the SDK's values and errors to Python's |
-//! | `log` | the SDK's log, for Python's `logging` |
+//! | `results`, `topic_results`, `batch`, `failure` | from the SDK's values and errors to Python's |
+//! | `log`, `notices` | the SDK's log and notices, for Python's `logging` and `warnings` |
 
 mod arguments;
 mod batch;
@@ -29,6 +29,7 @@ mod feed;
 mod lock;
 mod log;
 mod merged;
+mod notices;
 mod outbox;
 mod packing;
 mod pending;
@@ -38,8 +39,10 @@ mod record;
 mod results;
 mod session;
 mod site;
+mod stream;
 mod table;
 mod topic_producer;
+mod topic_results;
 mod work;
 
 /// See the [crate].
@@ -48,7 +51,7 @@ mod _native {
     #[pymodule_export]
     use super::{
         batch::{Batch, ReadRecord},
-        client::Client,
+        client::{Client, Cursors, Logs, Schedule, Topics},
         consumer::{Consumer, Delivery, Jobs},
         event_loop::Loop,
         feed::Feed,
@@ -61,7 +64,8 @@ mod _native {
         record::Record,
         results::{Appended, Position},
         session::Session,
-        table::{Cache, Stream, Table},
+        stream::Stream,
+        table::{Cache, Table},
         topic_producer::TopicProducer,
     };
 

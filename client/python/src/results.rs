@@ -389,8 +389,6 @@ impl ToPython for DeadLetter {
 
 impl ToPython for Missed {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
-        let range = py.import("builtins")?.getattr("range")?;
-        let offsets = range.call1((self.offsets.start, self.offsets.end))?;
-        dataclass!(py, Missed { offsets: offsets, records: self.records })
+        dataclass!(py, Missed { offsets: self.offsets.to_python(py)?, records: self.records })
     }
 }

@@ -4,12 +4,13 @@ use std::sync::{Arc, Mutex, Weak, atomic::AtomicBool};
 
 use tokio::sync::watch;
 
-use crate::{consumer, lock, producer::Opening, topic_producer};
+use crate::{consumer, lock, notices::Notices, producer::Opening, topic_producer};
 
 /// What a client has to deliver before it is closed. Shared with its variants.
 #[derive(Default)]
 pub struct Work {
     pub closed: AtomicBool,
+    pub notices: Arc<Notices>,
     /// The number of appends in flight.
     appends: watch::Sender<usize>,
     pub producers: Mutex<Vec<Weak<Opening>>>,

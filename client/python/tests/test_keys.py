@@ -30,7 +30,7 @@ def test_a_record_that_is_given_back_affects_only_its_partition(client: quorate.
         other.done()
         again = next(deliveries)
         assert (again.partition, again.deliveries, again.batch.values()) == (failing.partition, 2, [b"a", b"b"])
-    assert [client.cursor(delivery.log, "c").offset for delivery in (failing, other)] == [0, 2]
+    assert [client.single_logs().cursor(delivery.log, "c").offset for delivery in (failing, other)] == [0, 2]
 
 
 def test_two_workers_share_the_partitions(client: quorate.sync.Client, topic: str) -> None:

@@ -25,12 +25,15 @@ from .aio import (
     Producer,
     Reader,
     Scanner,
+    Schedule,
     Sent,
     Session,
     Staged,
     Table,
     Ticket,
     TopicProducer,
+    TopicReader,
+    TopicScanner,
     View,
     connect,
 )
@@ -53,6 +56,7 @@ from .errors import (
     OutboxError,
     TableFull,
     TooStale,
+    TopicWarning,
     Trimmed,
     Unavailable,
 )
@@ -81,6 +85,7 @@ from .results import (
     Trim,
 )
 from .tables import Deleted, DeletedRows, Found, FoundMany, Rescan, Row, Synced, Write
+from .topics import GroupLag, ListedCursor, Scheduled, TopicDefaults, TopicInfo
 
 __all__ = [
     "Acknowledgement",
@@ -113,9 +118,11 @@ __all__ = [
     "Forked",
     "Found",
     "FoundMany",
+    "GroupLag",
     "Handed",
     "Invalid",
     "KeyMismatch",
+    "ListedCursor",
     "Lock",
     "LockLost",
     "LockTaken",
@@ -140,6 +147,8 @@ __all__ = [
     "RetryDelay",
     "Row",
     "Scanner",
+    "Schedule",
+    "Scheduled",
     "Seen",
     "Sent",
     "Session",
@@ -153,7 +162,12 @@ __all__ = [
     "TableLimits",
     "Ticket",
     "TooStale",
+    "TopicDefaults",
+    "TopicInfo",
     "TopicProducer",
+    "TopicReader",
+    "TopicScanner",
+    "TopicWarning",
     "Trim",
     "Trimmed",
     "Unavailable",

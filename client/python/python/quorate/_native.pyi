@@ -32,6 +32,7 @@ from .results import (
     Trim,
 )
 from .tables import DeletedRows, FoundMany, Key, Write
+from .topics import GroupLag, ListedCursor, Scheduled, TopicDefaults, TopicInfo
 
 __all__ = [
     "Appended",
@@ -39,10 +40,12 @@ __all__ = [
     "Cache",
     "Client",
     "Consumer",
+    "Cursors",
     "Delivery",
     "Feed",
     "Jobs",
     "Lock",
+    "Logs",
     "Loop",
     "Outbox",
     "Pending",
@@ -50,6 +53,7 @@ __all__ = [
     "Producer",
     "ReadRecord",
     "Record",
+    "Schedule",
     "Seen",
     "Session",
     "Staged",
@@ -57,6 +61,7 @@ __all__ = [
     "Table",
     "Ticket",
     "TopicProducer",
+    "Topics",
     "View",
     "end_log",
     "next_log",
@@ -414,8 +419,10 @@ class Client:
     ) -> Self: ...
     @property
     def endpoints(self) -> list[str]: ...
+    def take_notice(self, log: str) -> tuple[str, str, str] | None: ...
     def with_timeout(self, timeout: float) -> Client: ...
     def with_route(self, name: str) -> Client: ...
+    def single_logs(self) -> Client: ...
     def with_ack(self, name: Ack) -> Client: ...
     def close(self) -> Pending[None]: ...
     def append(
@@ -473,44 +480,14 @@ class Client:
         patience: float | None,
         skip_trimmed: bool,
     ) -> Feed: ...
-    def consume(
-        self,
-        log: str,
-        cursor: str,
-        shared: bool,
-        worker: str,
-        lease: float,
-        max_records: int | None,
-        dead_letter: tuple[int, str] | None,
-        start: Place,
-        is_topic: bool,
-        retry_delay: RetryDelay | None,
-        job_timeout: float | None,
-    ) -> Consumer: ...
     def lock(self, name: str, lease: float, wait: float | None, holder: str) -> Lock: ...
-    def create_topic(self, name: str, partitions: int, if_absent: bool) -> Pending[bool]: ...
-    def topic_producer(self, topic: str) -> TopicProducer: ...
-    def claim(
-        self,
-        log: str,
-        cursor: str,
-        attempt: str | None,
-        worker: str,
-        lease: float,
-        max_records: int,
-        max_deliveries: int | None,
-        create: str | None,
-        start: Place,
-    ) -> Pending[Claimed]: ...
-    def acknowledge(self, acknowledgement: Acknowledgement, untried_from: int | None) -> Pending[int]: ...
-    def cursors(self, log: str) -> Pending[list[CursorInfo]]: ...
-    def cursor(self, log: str, name: str) -> Pending[CursorInfo]: ...
-    def move_cursor(self, log: str, name: str, to: Place, shared: bool) -> Pending[CursorInfo]: ...
-    def hold(
-        self, log: str, name: str, max_bytes: int | None, max_age: float | None, shared: bool
-    ) -> Pending[CursorInfo]: ...
-    def delete_cursor(self, log: str, name: str) -> Pending[bool]: ...
     def session(self) -> Session: ...
+    def table(self, name: str, session: Session | None, incarnation: int | None, partition: int | None) -> Table: ...
+    def write_tables(self, writes: list[Write], session: Session | None) -> Pending[list[Appended]]: ...
+
+@final
+class Logs:
+    def __new__(cls, client: Client) -> Self: ...
     def create_log(
         self, name: str, if_absent: bool, level: Level | None, retention: Retention | None
     ) -> Pending[CreatedLog]: ...
@@ -525,8 +502,6 @@ class Client:
     ) -> Pending[CreatedLog]: ...
     def set_default_ttl(self, name: str, ttl: float | None, incarnation: int | None) -> Pending[LogInfo]: ...
     def set_table_limits(self, name: str, limits: TableLimits, incarnation: int | None) -> Pending[LogInfo]: ...
-    def table(self, name: str, session: Session | None, incarnation: int | None) -> Table: ...
-    def write_tables(self, writes: list[Write], session: Session | None) -> Pending[list[Appended]]: ...
     def describe_log(
         self,
         name: str,
@@ -547,6 +522,92 @@ class Client:
     def set_retention(
         self, name: str, retention: Retention | None, incarnation: int | None, dry_run: bool
     ) -> Pending[Retained]: ...
+
+@final
+class Cursors:
+    def __new__(cls, client: Client) -> Self: ...
+    def consume(
+        self,
+        log: str,
+        cursor: str,
+        shared: bool,
+        worker: str,
+        lease: float,
+        max_records: int | None,
+        dead_letter: tuple[int, str] | None,
+        start: Place,
+        is_topic: bool,
+        retry_delay: RetryDelay | None,
+        job_timeout: float | None,
+    ) -> Consumer: ...
+    def claim(
+        self,
+        log: str,
+        cursor: str,
+        attempt: str | None,
+        worker: str,
+        lease: float,
+        max_records: int,
+        max_deliveries: int | None,
+        create: str | None,
+        start: Place,
+    ) -> Pending[Claimed]: ...
+    def acknowledge(self, acknowledgement: Acknowledgement, untried_from: int | None) -> Pending[int]: ...
+    def cursors(self, log: str) -> Pending[list[CursorInfo]]: ...
+    def list_cursors(
+        self, log_prefix: str, topic: str | None, cursor_prefix: str, cursor: str | None, page: str | None
+    ) -> Pending[tuple[list[ListedCursor], str | None]]: ...
+    def cursor(self, log: str, name: str) -> Pending[CursorInfo]: ...
+    def move_cursor(self, log: str, name: str, to: Place, shared: bool) -> Pending[CursorInfo]: ...
+    def hold(
+        self, log: str, name: str, max_bytes: int | None, max_age: float | None, shared: bool
+    ) -> Pending[CursorInfo]: ...
+    def delete_cursor(self, log: str, name: str) -> Pending[bool]: ...
+
+@final
+class Topics:
+    def __new__(cls, client: Client) -> Self: ...
+    def create_topic(
+        self, name: str, partitions: int, if_absent: bool, settings: list[tuple[str, str]]
+    ) -> Pending[bool]: ...
+    def topic_producer(self, topic: str) -> TopicProducer: ...
+    def list_topics(self, prefix: str) -> Pending[list[TopicInfo]]: ...
+    def defaults(self) -> Pending[TopicDefaults]: ...
+    def grow(self, name: str, partitions: int) -> Pending[None]: ...
+    def delete(self, name: str) -> Pending[None]: ...
+    def read(
+        self, topic: str, from_timestamp_ms: int | None, last: int | None, max_records: int | None, level: Level | None
+    ) -> Stream: ...
+    def tail(
+        self,
+        topic: str,
+        from_oldest: bool,
+        from_timestamp_ms: int | None,
+        last: int | None,
+        level: Level | None,
+        resume_timeout: float | None,
+        skip_trimmed: bool,
+    ) -> Stream: ...
+    def scan(
+        self,
+        topic: str,
+        prefix: Key,
+        from_key: Key,
+        to_key: Key | None,
+        max_rows: int | None,
+        reverse: bool,
+        keys_only: bool,
+        level: Level | None,
+    ) -> Stream: ...
+    def rewind(self, topic: str, cursor: str, to: str | int) -> Pending[list[CursorInfo]]: ...
+    def lag(self, topic: str) -> Pending[list[GroupLag]]: ...
+
+@final
+class Schedule:
+    def __new__(cls, client: Client, log: str) -> Self: ...
+    def append(self, record: Record, after: float | None, at_ms: int | None, id: Key | None) -> Pending[bytes]: ...
+    def cancel(self, id: Key) -> Pending[bool]: ...
+    def list_from(self, from_id: Key) -> Pending[tuple[list[Scheduled], bytes | None]]: ...
 
 def next_log() -> tuple[int, str] | None: ...
 def end_log() -> None: ...

@@ -55,6 +55,10 @@ Effect = Literal["NONE", "APPLIED", "UNKNOWN"]
 """What a failed call has done: nothing, and it never will; it took effect; or it may have, or may still."""
 
 
+class TopicWarning(UserWarning):
+    """A call has covered only a part of a topic. A client warns once for each log and cause."""
+
+
 class Error(Exception):
     """A call failed. The subclasses are the kinds that programs often handle."""
 

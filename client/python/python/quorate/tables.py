@@ -31,6 +31,8 @@ class Write:
     writer_epoch: int | None = None
     incarnation: int | None = None
     producer: tuple[str, int] | None = None
+    partition: int | None = None
+    """Uses only this partition of a topic, instead of searching all for the keys."""
 
 
 @dataclass(frozen=True)
@@ -72,17 +74,21 @@ class Found:
     header: ReadHeader
     local: bool
     """Whether a cache answered from its memory."""
+    unanswered: list[int] = field(default_factory=list, repr=False)
+    """The partitions of a topic that could not be searched. They may have newer rows."""
 
 
 @dataclass(frozen=True)
 class FoundMany:
-    """The answer about several keys, all from one state."""
+    """The answer about several keys. The rows of one partition are from one state."""
 
     rows: list[Row]
     """In the order of the request. Keys without a row are left out."""
     header: ReadHeader
     local: bool
     """Whether a cache answered from its memory."""
+    unanswered: list[int] = field(default_factory=list, repr=False)
+    """The partitions of a topic that could not be searched. They may have newer rows."""
 
 
 @dataclass(frozen=True)

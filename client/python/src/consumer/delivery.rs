@@ -192,7 +192,8 @@ impl Delivery {
         delay: Seconds,
     ) -> PyResult<Pending> {
         let delay = checked_delay(delay)?;
-        let (offsets, work) = (self.offsets_back(record)?, self.work.clone());
+        let offsets = self.offsets_back(record)?;
+        let work = self.work.clone();
         let postpone =
             |shared: Arc<Shared>| async move { shared.postpone(&work, offsets, delay).await };
         Ok(self.shared()?.spawn(py, postpone))

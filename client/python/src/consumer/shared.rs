@@ -73,7 +73,9 @@ impl Shared {
                     });
                 }
             };
-            let (missed, moved, full) = (report.clone(), report.clone(), report.clone());
+            let missed = report.clone();
+            let moved = report.clone();
+            let full = report.clone();
             let plan = plan
                 .on_missed(move |records| missed(Report::Missed(records.clone())))
                 .on_dead_letter(move |letter| moved(Report::DeadLetter(letter.clone())))
@@ -117,7 +119,8 @@ impl Shared {
         F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
         let (pending, promise) = Pending::new();
-        let (call, this) = (call(self.clone()), self.clone());
+        let call = call(self.clone());
+        let this = self.clone();
         Process::current(py).spawn(Box::pin(async move {
             // Dropped in reverse order: the result is set before Python wakes up.
             let _waking = Waking(this);

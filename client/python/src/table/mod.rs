@@ -5,7 +5,6 @@
 
 mod cache;
 mod results;
-mod stream;
 
 use std::time::Duration;
 
@@ -17,17 +16,21 @@ use pyo3::{
 use quorate_client::{
     Consistency, Level,
     table::{self, TableLimits},
+    topic::MAX_PARTITIONS,
 };
 
-pub use self::{cache::Cache, stream::Stream};
+pub use self::cache::Cache;
 use crate::{
-    arguments::{Number, ReadLevel, Seconds, consistency, invalid, part_conditions, plain},
+    arguments::{
+        Number, ReadLevel, Seconds, consistency, invalid, part_conditions, plain, positive,
+    },
     client::Client,
     failure::Failure,
     packing::pack,
     pending::Pending,
     process::Owned,
     record::bytes,
+    stream::Stream,
 };
 
 /// A `quorate.TableLimits`.
@@ -76,7 +79,7 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Ttl {
 }
 
 /// A key, as text or bytes.
-pub struct Key(Bytes);
+pub struct Key(pub Bytes);
 
 impl<'a, 'py> FromPyObject<'a, 'py> for Key {
     type Error = PyErr;
@@ -94,13 +97,36 @@ fn required(freshness: Freshness<'_>, default: Level) -> PyResult<Consistency> {
     consistency(level, default, at_least.as_ref(), bookmark.as_deref(), &on_unmet)
 }
 
+/// The table of this name, or one of its partitions.
+pub fn handle(
+    client: &quorate_client::Client,
+    session: Option<&quorate_client::Session>,
+    name: &str,
+    partition: Option<Number>,
+) -> PyResult<table::Table> {
+    let table = session.map_or_else(|| client.table(name), |session| session.table(name));
+    let Some(Number(index)) = partition else { return Ok(table) };
+    match u32::try_from(index) {
+        Ok(index) if index < MAX_PARTITIONS => Ok(table.partition(index)),
+        _ => Err(invalid(format!("a partition is from 0 to {}, not {index}", MAX_PARTITIONS - 1))),
+    }
+}
+
 /// The write that a `quorate.Write` describes.
-pub fn write(client: &quorate_client::Client, given: &Bound<'_, PyAny>) -> PyResult<table::Write> {
+pub fn write(
+    client: &quorate_client::Client,
+    session: Option<&quorate_client::Session>,
+    given: &Bound<'_, PyAny>,
+) -> PyResult<table::Write> {
     let log: String = given.getattr("log")?.extract()?;
-    let mut write = client.table(&log).write().options(part_conditions(given)?);
     let records = given.getattr("records")?;
     let is_list = records.is_instance_of::<PyList>() || records.is_instance_of::<PyTuple>();
-    if !(is_list && records.is_empty()?) {
+    let has_records = !(is_list && records.is_empty()?);
+    // A write with only conditions changes nothing that the session would have to see.
+    let session = session.filter(|_| has_records);
+    let table = handle(client, session, &log, given.getattr("partition")?.extract()?)?;
+    let mut write = table.write().options(part_conditions(given)?);
+    if has_records {
         write = write.batch(pack(&records)?);
     }
     for item in given.getattr("expect")?.call_method0("items")?.try_iter()? {
@@ -137,7 +163,8 @@ impl Table {
 #[pymethods]
 impl Table {
     fn get(&self, py: Python<'_>, keys: Vec<Key>, freshness: Freshness<'_>) -> PyResult<Pending> {
-        let (table, required) = (self.sdk()?.clone(), required(freshness, self.level)?);
+        let table = self.sdk()?.clone();
+        let required = required(freshness, self.level)?;
         let keys: Vec<_> = keys.into_iter().map(|key| key.0).collect();
         Ok(Pending::spawn(py, async move { table.get_many(keys, &required).await }))
     }
@@ -162,11 +189,8 @@ impl Table {
         if let Some(Number(offset)) = from_offset {
             scan = scan.from_offset(offset);
         }
-        if let Some(Number(rows)) = max_rows {
-            if rows == 0 {
-                return Err(invalid("max_rows is at least 1"));
-            }
-            scan = scan.max_rows(rows);
+        if let Some(rows) = max_rows {
+            scan = scan.max_rows(positive("max_rows", rows)?);
         }
         if reverse {
             scan = scan.reverse();

@@ -69,7 +69,12 @@ impl ToPython for FoundMany {
         let rows = self.rows.iter().map(|row| row.to_python(py)).collect::<PyResult<Vec<_>>>()?;
         dataclass!(
             py,
-            FoundMany { rows: rows, header: self.header.to_python(py)?, local: self.local }
+            FoundMany {
+                rows: rows,
+                header: self.header.to_python(py)?,
+                local: self.local,
+                unanswered: self.unanswered.clone()
+            }
         )
     }
 }

@@ -7,6 +7,7 @@ from types import EllipsisType
 
 from .. import _native
 from .._native import Appended, Position
+from .._notices import Notices
 from ..claims import Acknowledgement
 from ..results import (
     AvailableLogs,
@@ -38,6 +39,10 @@ class Calls:
     def __init__(self, client: _native.Client, session: _native.Session | None = None) -> None:
         self._client = client
         self._session = session
+
+    @property
+    def _logs(self) -> _native.Logs:
+        return _native.Logs(self._client)
 
     async def append(
         self,
@@ -188,7 +193,8 @@ class Calls:
                 bookmark,
                 on_unmet,
                 incarnation,
-            )
+            ),
+            Notices(self._client, log),
         )
 
     def tail(
@@ -237,7 +243,8 @@ class Calls:
                 incarnation,
                 resume_timeout if patience is ... else patience,
                 skip_trimmed,
-            )
+            ),
+            Notices(self._client, log),
         )
 
     async def create_log(
@@ -257,7 +264,7 @@ class Calls:
         >>> created.log.next_offset
         0
         """
-        return await wait(self._client.create_log(name, if_absent, level, retention))
+        return await wait(self._logs.create_log(name, if_absent, level, retention))
 
     async def create_table(
         self,
@@ -276,7 +283,7 @@ class Calls:
         It raises `LogExists` if an ordinary log has the name, even with `if_absent`, and an error of the kind
         `"UNSUPPORTED"` while a node runs a release without tables.
         """
-        return await wait(self._client.create_table(name, if_absent, level, retention, limits, default_ttl))
+        return await wait(self._logs.create_table(name, if_absent, level, retention, limits, default_ttl))
 
     async def set_default_ttl(self, name: str, ttl: float | None, *, incarnation: int | None = None) -> LogInfo:
         """Changes after how many seconds the rows of a table expire, including those that it has. `None`: they stay.
@@ -285,15 +292,18 @@ class Calls:
         >>> (await client.set_default_ttl("sessions", 3600)).table.default_ttl
         3600.0
         """
-        return await wait(self._client.set_default_ttl(name, ttl, incarnation))
+        return await wait(self._logs.set_default_ttl(name, ttl, incarnation))
 
     async def set_table_limits(self, name: str, limits: TableLimits, *, incarnation: int | None = None) -> LogInfo:
         """Replaces all limits of a table. A table that exceeds the new limits keeps its rows."""
-        return await wait(self._client.set_table_limits(name, limits, incarnation))
+        return await wait(self._logs.set_table_limits(name, limits, incarnation))
 
-    def table(self, name: str, *, incarnation: int | None = None) -> Table:
-        """Returns a table, without calling a node. With `incarnation`, its calls refuse another table of this name."""
-        return Table(self._client, self._session, name, incarnation)
+    def table(self, name: str, *, incarnation: int | None = None, partition: int | None = None) -> Table:
+        """Returns a table, without calling a node. With `incarnation`, its calls refuse another table of this name.
+
+        If the name is that of a compacted topic, calls by key cover all partitions, unless `partition` names one.
+        """
+        return Table(self._client, self._session, name, incarnation, partition)
 
     async def write_tables(self, writes: Iterable[Write]) -> list[Appended]:
         """Like `Table.write` for several tables of one group: changes all of them, or none.
@@ -305,7 +315,11 @@ class Calls:
         >>> await client.write_tables([user, mail])
         [Appended(first_offset=0, next_offset=1), Appended(first_offset=0, next_offset=1)]
         """
-        return await wait(self._client.write_tables(list(writes), self._session))
+        writes = list(writes)
+        appended = await wait(self._client.write_tables(writes, self._session))
+        for write in writes:
+            Notices(self._client, write.log).warn()
+        return appended
 
     async def describe_log(
         self,
@@ -327,7 +341,7 @@ class Calls:
         >>> (await client.describe_log("orders", level="eventual", bookmark=done.bookmark)).log.next_offset
         1
         """
-        return await wait(self._client.describe_log(name, self._session, level, at_least, bookmark, on_unmet))
+        return await wait(self._logs.describe_log(name, self._session, level, at_least, bookmark, on_unmet))
 
     async def list_logs(self, prefix: str = "") -> AsyncIterator[LogInfo]:
         """Yields the logs whose names start with `prefix`, sorted by name.
@@ -337,7 +351,7 @@ class Calls:
         """
         page = None
         while True:
-            logs, page = await wait(self._client.list_logs(prefix, page))
+            logs, page = await wait(self._logs.list_logs(prefix, page))
             for log in logs:
                 yield log
             if page is None:
@@ -355,7 +369,7 @@ class Calls:
         found: list[LogInfo] = []
         page = None
         while True:
-            logs, page, missing_groups, lacks_first_site = await wait(self._client.list_available_logs(prefix, page))
+            logs, page, missing_groups, lacks_first_site = await wait(self._logs.list_available_logs(prefix, page))
             found += logs
             if page is None:
                 # A group stays missing on all later pages.
@@ -368,11 +382,11 @@ class Calls:
         >>> (await client.trim_log("orders", 1)).start_offset
         1
         """
-        return await wait(self._client.trim_log(name, before_offset, incarnation))
+        return await wait(self._logs.trim_log(name, before_offset, incarnation))
 
     async def delete_log(self, name: str, *, incarnation: int | None = None) -> Position:
         """Deletes a log with all its records. With `incarnation`, only that log, and no newer one of the same name."""
-        return await wait(self._client.delete_log(name, incarnation))
+        return await wait(self._logs.delete_log(name, incarnation))
 
     async def fence(self, log: str, *, min_epoch: int | None = None, incarnation: int | None = None) -> Fence:
         """Makes the caller a log's only writer: appends without the returned epoch are refused from now on, however
@@ -385,11 +399,11 @@ class Calls:
         Traceback (most recent call last):
         quorate.errors.Fenced: ...
         """
-        return await wait(self._client.fence(log, min_epoch, incarnation))
+        return await wait(self._logs.fence(log, min_epoch, incarnation))
 
     async def set_read_level(self, name: str, level: Level | None, *, incarnation: int | None = None) -> LogInfo:
         """Changes the level of reads that name none. `None`: they are linearizable."""
-        return await wait(self._client.set_read_level(name, level, incarnation))
+        return await wait(self._logs.set_read_level(name, level, incarnation))
 
     async def set_retention(
         self,
@@ -409,4 +423,4 @@ class Calls:
         >>> (await client.set_retention("orders", replace(current, max_records=200))).log.retention.refuse_when_full
         True
         """
-        return await wait(self._client.set_retention(name, retention, incarnation, dry_run))
+        return await wait(self._logs.set_retention(name, retention, incarnation, dry_run))

@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 from types import TracebackType
 
 from .._native import Batch, Feed, ReadRecord
+from .._notices import Notices
 from ..results import ReadHeader
 from ._wait import wait
 
@@ -24,14 +25,20 @@ class Reader:
     1 b'second'
     """
 
-    __slots__ = ("_feed", "_take")
+    __slots__ = ("_feed", "_notices", "_take")
 
-    def __init__(self, feed: Feed) -> None:
+    def __init__(self, feed: Feed, notices: Notices) -> None:
         self._feed = feed
+        self._notices = notices
         self._take = feed.take
 
+    async def _more(self) -> bool:
+        more = await wait(self._feed.more())
+        self._notices.warn()
+        return more
+
     async def __aenter__(self) -> Reader:
-        await wait(self._feed.more())
+        await self._more()
         return self
 
     async def __aexit__(
@@ -47,7 +54,7 @@ class Reader:
 
     async def __anext__(self) -> ReadRecord:
         while (record := self._take()) is None:
-            if not await wait(self._feed.more()):
+            if not await self._more():
                 raise StopAsyncIteration
         return record
 
@@ -64,7 +71,7 @@ class Reader:
             batch = self._feed.take_batch()
             if batch is not None:
                 yield batch
-            elif not await wait(self._feed.more()):
+            elif not await self._more():
                 return
 
     async def collect(self) -> list[ReadRecord]:

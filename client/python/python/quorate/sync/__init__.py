@@ -9,9 +9,11 @@ from ._outbox import Outbox, Staged
 from ._producer import Producer, Ticket
 from ._reader import Reader
 from ._rows import Follower, Scanner
+from ._schedule import Schedule
 from ._session import Session
 from ._table import Cache, Table
 from ._topic_producer import Sent, TopicProducer
+from ._topic_reader import TopicReader, TopicScanner
 
 __all__ = [
     "Cache",
@@ -24,12 +26,15 @@ __all__ = [
     "Producer",
     "Reader",
     "Scanner",
+    "Schedule",
     "Sent",
     "Session",
     "Staged",
     "Table",
     "Ticket",
     "TopicProducer",
+    "TopicReader",
+    "TopicScanner",
     "View",
     "connect",
 ]

@@ -8,6 +8,7 @@ from types import EllipsisType
 
 from .. import _native
 from .._native import Appended, Position
+from .._notices import Notices
 from ..claims import Acknowledgement
 from ..results import (
     AvailableLogs,
@@ -39,6 +40,10 @@ class Calls:
     def __init__(self, client: _native.Client, session: _native.Session | None = None) -> None:
         self._client = client
         self._session = session
+
+    @property
+    def _logs(self) -> _native.Logs:
+        return _native.Logs(self._client)
 
     def append(
         self,
@@ -189,7 +194,8 @@ class Calls:
                 bookmark,
                 on_unmet,
                 incarnation,
-            )
+            ),
+            Notices(self._client, log),
         )
 
     def tail(
@@ -238,7 +244,8 @@ class Calls:
                 incarnation,
                 resume_timeout if patience is ... else patience,
                 skip_trimmed,
-            )
+            ),
+            Notices(self._client, log),
         )
 
     def create_log(
@@ -258,7 +265,7 @@ class Calls:
         >>> created.log.next_offset
         0
         """
-        return wait(self._client.create_log(name, if_absent, level, retention))
+        return wait(self._logs.create_log(name, if_absent, level, retention))
 
     def create_table(
         self,
@@ -277,7 +284,7 @@ class Calls:
         It raises `LogExists` if an ordinary log has the name, even with `if_absent`, and an error of the kind
         `"UNSUPPORTED"` while a node runs a release without tables.
         """
-        return wait(self._client.create_table(name, if_absent, level, retention, limits, default_ttl))
+        return wait(self._logs.create_table(name, if_absent, level, retention, limits, default_ttl))
 
     def set_default_ttl(self, name: str, ttl: float | None, *, incarnation: int | None = None) -> LogInfo:
         """Changes after how many seconds the rows of a table expire, including those that it has. `None`: they stay.
@@ -286,15 +293,18 @@ class Calls:
         >>> (client.set_default_ttl("sessions", 3600)).table.default_ttl
         3600.0
         """
-        return wait(self._client.set_default_ttl(name, ttl, incarnation))
+        return wait(self._logs.set_default_ttl(name, ttl, incarnation))
 
     def set_table_limits(self, name: str, limits: TableLimits, *, incarnation: int | None = None) -> LogInfo:
         """Replaces all limits of a table. A table that exceeds the new limits keeps its rows."""
-        return wait(self._client.set_table_limits(name, limits, incarnation))
+        return wait(self._logs.set_table_limits(name, limits, incarnation))
 
-    def table(self, name: str, *, incarnation: int | None = None) -> Table:
-        """Returns a table, without calling a node. With `incarnation`, its calls refuse another table of this name."""
-        return Table(self._client, self._session, name, incarnation)
+    def table(self, name: str, *, incarnation: int | None = None, partition: int | None = None) -> Table:
+        """Returns a table, without calling a node. With `incarnation`, its calls refuse another table of this name.
+
+        If the name is that of a compacted topic, calls by key cover all partitions, unless `partition` names one.
+        """
+        return Table(self._client, self._session, name, incarnation, partition)
 
     def write_tables(self, writes: Iterable[Write]) -> list[Appended]:
         """Like `Table.write` for several tables of one group: changes all of them, or none.
@@ -306,7 +316,11 @@ class Calls:
         >>> client.write_tables([user, mail])
         [Appended(first_offset=0, next_offset=1), Appended(first_offset=0, next_offset=1)]
         """
-        return wait(self._client.write_tables(list(writes), self._session))
+        writes = list(writes)
+        appended = wait(self._client.write_tables(writes, self._session))
+        for write in writes:
+            Notices(self._client, write.log).warn()
+        return appended
 
     def describe_log(
         self,
@@ -328,7 +342,7 @@ class Calls:
         >>> (client.describe_log("orders", level="eventual", bookmark=done.bookmark)).log.next_offset
         1
         """
-        return wait(self._client.describe_log(name, self._session, level, at_least, bookmark, on_unmet))
+        return wait(self._logs.describe_log(name, self._session, level, at_least, bookmark, on_unmet))
 
     def list_logs(self, prefix: str = "") -> Iterator[LogInfo]:
         """Yields the logs whose names start with `prefix`, sorted by name.
@@ -338,7 +352,7 @@ class Calls:
         """
         page = None
         while True:
-            logs, page = wait(self._client.list_logs(prefix, page))
+            logs, page = wait(self._logs.list_logs(prefix, page))
             yield from logs
             if page is None:
                 return
@@ -355,7 +369,7 @@ class Calls:
         found: list[LogInfo] = []
         page = None
         while True:
-            logs, page, missing_groups, lacks_first_site = wait(self._client.list_available_logs(prefix, page))
+            logs, page, missing_groups, lacks_first_site = wait(self._logs.list_available_logs(prefix, page))
             found += logs
             if page is None:
                 # A group stays missing on all later pages.
@@ -368,11 +382,11 @@ class Calls:
         >>> (client.trim_log("orders", 1)).start_offset
         1
         """
-        return wait(self._client.trim_log(name, before_offset, incarnation))
+        return wait(self._logs.trim_log(name, before_offset, incarnation))
 
     def delete_log(self, name: str, *, incarnation: int | None = None) -> Position:
         """Deletes a log with all its records. With `incarnation`, only that log, and no newer one of the same name."""
-        return wait(self._client.delete_log(name, incarnation))
+        return wait(self._logs.delete_log(name, incarnation))
 
     def fence(self, log: str, *, min_epoch: int | None = None, incarnation: int | None = None) -> Fence:
         """Makes the caller a log's only writer: appends without the returned epoch are refused from now on, however
@@ -385,11 +399,11 @@ class Calls:
         Traceback (most recent call last):
         quorate.errors.Fenced: ...
         """
-        return wait(self._client.fence(log, min_epoch, incarnation))
+        return wait(self._logs.fence(log, min_epoch, incarnation))
 
     def set_read_level(self, name: str, level: Level | None, *, incarnation: int | None = None) -> LogInfo:
         """Changes the level of reads that name none. `None`: they are linearizable."""
-        return wait(self._client.set_read_level(name, level, incarnation))
+        return wait(self._logs.set_read_level(name, level, incarnation))
 
     def set_retention(
         self,
@@ -409,4 +423,4 @@ class Calls:
         >>> (client.set_retention("orders", replace(current, max_records=200))).log.retention.refuse_when_full
         True
         """
-        return wait(self._client.set_retention(name, retention, incarnation, dry_run))
+        return wait(self._logs.set_retention(name, retention, incarnation, dry_run))

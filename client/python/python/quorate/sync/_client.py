@@ -3,31 +3,39 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from os import PathLike
 from types import TracebackType
-from typing import Literal
+from typing import Literal, TypeVar
 
 from .. import _log, _native
+from .._notices import Notices
 from .._settings import Site, environment
 from ..claims import Acknowledgement, Claimed
 from ..errors import Error
 from ..results import Ack, CursorInfo, DeadLetter, Missed, Place, RetryDelay, Route
-from ._calls import Calls
+from ..topics import ListedCursor
 from ._consumer import Consumer
 from ._lock import Lock
 from ._merged import View
 from ._outbox import Outbox
 from ._reports import Reports
+from ._schedule import Schedule
 from ._session import Session
-from ._topic_producer import TopicProducer
+from ._topics import TopicCalls
 from ._wait import settle, wait
 
+T = TypeVar("T")
 
-class Client(Calls):
+
+class Client(TopicCalls):
     """A client of one cluster, from `connect`. Create one and use it everywhere."""
 
     __slots__ = ()
+
+    @property
+    def _cursors(self) -> _native.Cursors:
+        return _native.Cursors(self._client)
 
     def __enter__(self) -> Client:
         return self
@@ -96,6 +104,10 @@ class Client(Calls):
         """
         return Client(self._client.with_route(route))
 
+    def single_logs(self) -> Client:
+        """Returns a variant for which a topic's name means only partition 0, and which issues no `TopicWarning`."""
+        return Client(self._client.single_logs())
+
     def with_ack(self, ack: Ack) -> Client:
         """Returns a variant whose appends wait for more copies than a majority.
 
@@ -162,13 +174,13 @@ class Client(Calls):
         Callbacks run in the thread or task that waits for the consumer or for a call of a delivery, and their
         exceptions are raised there.
         """
-        consumer = self._client.consume(
+        consumer = self._cursors.consume(
             log, cursor, shared, worker, lease, max_records, dead_letter, start, False, retry_delay, job_timeout
         )
         callbacks = Reports(
             consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage, on_full=on_full
         )
-        return Consumer(consumer, callbacks)
+        return Consumer(consumer, callbacks, Notices(self._client, log))
 
     def lock(
         self,
@@ -195,13 +207,9 @@ class Client(Calls):
             name,
         )
 
-    def create_topic(self, name: str, *, partitions: int = 1, if_absent: bool = False) -> bool:
-        """Creates a topic, and returns whether it is new. With `if_absent`, an existing one stays as it is."""
-        return wait(self._client.create_topic(name, partitions, if_absent))
-
-    def topic_producer(self, topic: str) -> TopicProducer:
-        """Returns a producer that appends each record to its key's partition."""
-        return TopicProducer(self._client.topic_producer(topic))
+    def schedule(self, log: str) -> Schedule:
+        """Returns the schedule of a log or a topic, to append records later. It doesn't call a node."""
+        return Schedule(_native.Schedule(self._client, log))
 
     def consume_topic(
         self,
@@ -233,11 +241,11 @@ class Client(Calls):
 
         The options are those of `consume`. The dead-letter log may be in any group.
         """
-        consumer = self._client.consume(
+        consumer = self._cursors.consume(
             topic, cursor, False, worker, lease, max_records, dead_letter, start, True, retry_delay, job_timeout
         )
         callbacks = Reports(consumer, on_dead_letter=on_dead_letter, on_missed=on_missed, on_outage=on_outage)
-        return Consumer(consumer, callbacks)
+        return Consumer(consumer, callbacks, Notices(self._client, topic))
 
     def claim(
         self,
@@ -269,7 +277,9 @@ class Client(Calls):
         - `max_deliveries`: on a shared cursor, a record that is delivered for this last time gets a claim of its own
         - `create`: creates the cursor at `start` if there is none; without it, that raises `CursorNotFound`
         """
-        return wait(self._client.claim(log, cursor, attempt, worker, lease, max_records, max_deliveries, create, start))
+        return self._about_one_log(
+            log, self._cursors.claim(log, cursor, attempt, worker, lease, max_records, max_deliveries, create, start)
+        )
 
     def acknowledge(self, acknowledgement: Acknowledgement, *, untried_from: int | None = None) -> int:
         """Acknowledges records of a plain claim, gives them back, or renews the lease. Returns the offset before which
@@ -278,11 +288,32 @@ class Client(Calls):
         With `untried_from`, a release does not count as a delivery of the records from that offset on. The
         acknowledgement must then have only `release`.
         """
-        return wait(self._client.acknowledge(acknowledgement, untried_from))
+        return wait(self._cursors.acknowledge(acknowledgement, untried_from))
 
     def cursors(self, log: str) -> list[CursorInfo]:
         """Returns the cursors of a log, sorted by name."""
-        return wait(self._client.cursors(log))
+        return self._about_one_log(log, self._cursors.cursors(log))
+
+    def list_cursors(
+        self, log_prefix: str = "", *, topic: str | None = None, cursor_prefix: str = "", cursor: str | None = None
+    ) -> Iterator[ListedCursor]:
+        """Yields the cursors of the logs with a prefix, or of a topic's partitions, sorted by log and then by name.
+
+        >>> moved = client.move_cursor("orders", "billing", "end")
+        >>> [(one.log, one.cursor.behind_records) for one in client.list_cursors(cursor="billing")]
+        [('orders', 0)]
+        """
+        page = None
+        while True:
+            cursors, page = wait(self._cursors.list_cursors(log_prefix, topic, cursor_prefix, cursor, page))
+            yield from cursors
+            if page is None:
+                return
+
+    def _about_one_log(self, log: str, call: _native.Pending[T]) -> T:
+        result = wait(call)
+        Notices(self._client, log).warn()
+        return result
 
     def cursor(self, log: str, name: str) -> CursorInfo:
         """Returns how far a cursor is behind, and who works on its records. Raises `CursorNotFound` if there is none.
@@ -294,7 +325,7 @@ class Client(Calls):
         >>> cursor.behind_records, cursor.claims[0].worker
         (2, 'billing-1')
         """
-        return wait(self._client.cursor(log, name))
+        return self._about_one_log(log, self._cursors.cursor(log, name))
 
     def move_cursor(self, log: str, name: str, to: Place, *, shared: bool = False) -> CursorInfo:
         """Moves a cursor, or creates it there. Its workers lose their claims.
@@ -304,7 +335,7 @@ class Client(Calls):
         >>> (client.move_cursor("orders", "billing", "end")).offset
         0
         """
-        return wait(self._client.move_cursor(log, name, to, shared))
+        return self._about_one_log(log, self._cursors.move_cursor(log, name, to, shared))
 
     def hold(
         self,
@@ -324,11 +355,11 @@ class Client(Calls):
         >>> (client.hold("orders", "billing", max_bytes=10 << 30, max_age=3 * 86_400)).hold
         CursorHold(max_bytes=10737418240, max_age=259200.0)
         """
-        return wait(self._client.hold(log, name, max_bytes, max_age, shared))
+        return wait(self._cursors.hold(log, name, max_bytes, max_age, shared))
 
     def delete_cursor(self, log: str, name: str) -> bool:
         """Deletes a cursor. Returns whether there was one."""
-        return wait(self._client.delete_cursor(log, name))
+        return wait(self._cursors.delete_cursor(log, name))
 
     @property
     def endpoints(self) -> list[str]:

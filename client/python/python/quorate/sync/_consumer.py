@@ -8,6 +8,7 @@ from types import TracebackType
 
 from .. import _native
 from .._native import Appended, Batch, ReadRecord
+from .._notices import Notices
 from ..results import DeadLetter, Missed, Records
 from ._reports import Reports
 from ._wait import settle, wait
@@ -193,9 +194,10 @@ class Consumer:
     and closing have a time limit.
     """
 
-    __slots__ = ("_consumer", "_reports")
+    __slots__ = ("_consumer", "_notices", "_reports")
 
-    def __init__(self, consumer: _native.Consumer, reports: Reports) -> None:
+    def __init__(self, consumer: _native.Consumer, reports: Reports, notices: Notices) -> None:
+        self._notices = notices
         self._consumer = consumer
         self._reports = reports
 
@@ -218,12 +220,14 @@ class Consumer:
         return self
 
     def __next__(self) -> Delivery:
+        self._notices.warn()
         while (delivery := self._consumer.take()) is None:
             self._reports.deliver()
             more = self._consumer.more()
             if more is None:
                 raise StopIteration
             wait(more)
+            self._notices.warn()
         return Delivery(delivery, self._reports)
 
     @property

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from types import TracebackType
 
 from .._native import Batch, Feed, ReadRecord
+from .._notices import Notices
 from ..results import ReadHeader
 from ._wait import wait
 
@@ -25,14 +26,20 @@ class Reader:
     1 b'second'
     """
 
-    __slots__ = ("_feed", "_take")
+    __slots__ = ("_feed", "_notices", "_take")
 
-    def __init__(self, feed: Feed) -> None:
+    def __init__(self, feed: Feed, notices: Notices) -> None:
         self._feed = feed
+        self._notices = notices
         self._take = feed.take
 
+    def _more(self) -> bool:
+        more = wait(self._feed.more())
+        self._notices.warn()
+        return more
+
     def __enter__(self) -> Reader:
-        wait(self._feed.more())
+        self._more()
         return self
 
     def __exit__(
@@ -48,7 +55,7 @@ class Reader:
 
     def __next__(self) -> ReadRecord:
         while (record := self._take()) is None:
-            if not wait(self._feed.more()):
+            if not self._more():
                 raise StopIteration
         return record
 
@@ -65,7 +72,7 @@ class Reader:
             batch = self._feed.take_batch()
             if batch is not None:
                 yield batch
-            elif not wait(self._feed.more()):
+            elif not self._more():
                 return
 
     def collect(self) -> list[ReadRecord]:

@@ -7,31 +7,34 @@ from collections import deque
 from typing import Any, Generic, TypeVar, cast
 
 from .._native import Pending, Stream
+from .._notices import Notices
 from ..results import ReadHeader
 from ..tables import Event, Row, Synced
 from ._wait import wait
 
 T = TypeVar("T")
-S = TypeVar("S", bound="Events[Any]")
+S = TypeVar("S", bound="Steps[Any]")
 
 
-class Events(Generic[T]):
-    """What a `Scanner` and a `Follower` have in common."""
+class Steps(Generic[T]):
+    """The events of a stream that the client receives ahead of the program."""
 
-    __slots__ = ("_closed", "_header", "_next_offset", "_pending", "_ready", "_stream")
+    __slots__ = ("_closed", "_header", "_next_offset", "_notices", "_pending", "_ready", "_started", "_stream")
 
-    def __init__(self, stream: Stream) -> None:
+    def __init__(self, stream: Stream, notices: Notices | None = None) -> None:
         self._stream = stream
+        self._notices = notices
         self._ready: deque[tuple[object, int | None]] = deque()
         # Kept until its result is in `_ready`, so that no event is lost when Ctrl-C ends a wait.
         self._pending: Pending[list[tuple[object, int | None]]] | None = None
         self._header: ReadHeader | None = None
         self._next_offset: int | None = None
+        self._started = False
         self._closed = False
 
     def __enter__(self: S) -> S:
         try:
-            if self._header is None:
+            if not self._started:
                 self._receive()
         except BaseException:
             self.close()
@@ -60,24 +63,34 @@ class Events(Generic[T]):
         steps = wait(pending)
         # Another waiter may have taken them.
         if self._pending is pending:
-            self._pending, self._closed = None, not steps
+            self._pending = None
+            self._started = True
+            self._closed = not steps
             self._ready.extend(step for step in steps if step[0] is not None)
             self._take_headers()
+        if self._notices is not None:
+            self._notices.warn()
 
     def _take_headers(self) -> None:
         while self._ready and isinstance(header := self._ready[0][0], ReadHeader):
             self._header, self._next_offset = header, self._ready.popleft()[1]
-
-    @property
-    def header(self) -> ReadHeader | None:
-        """Which state of the table the rows show, and how old it was. `None` before the start."""
-        return self._header
 
     def close(self) -> None:
         """Ends it early. A `with` block does this at its end."""
         self._stream.close()
         self._pending, self._closed = None, True
         self._ready.clear()
+
+
+class Events(Steps[T]):
+    """What a `Scanner` and a `Follower` have in common."""
+
+    __slots__ = ()
+
+    @property
+    def header(self) -> ReadHeader | None:
+        """Which state of the table the rows show, and how old it was. `None` before the start."""
+        return self._header
 
 
 class Scanner(Events[Row]):

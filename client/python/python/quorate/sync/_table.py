@@ -8,6 +8,7 @@ from typing import Any
 
 from .. import _native
 from .._native import Appended, Position, Record
+from .._notices import Notices
 from ..errors import Error, Invalid
 from ..results import Level, OnUnmet, Records
 from ..tables import DeletedRows, Expect, Expected, Found, FoundMany, Key, Write
@@ -20,9 +21,10 @@ Headers = Mapping[str, str | bytes] | Iterable[tuple[str, str | bytes]]
 class Gets:
     """The calls that a `Table` and a `Cache` have in common."""
 
-    __slots__ = ("_source",)
+    __slots__ = ("_notices", "_source")
 
     _source: _native.Table | _native.Cache
+    _notices: Notices
 
     def get(
         self,
@@ -35,7 +37,8 @@ class Gets:
     ) -> Found:
         """Returns the row of a key, or `None` in its place. The other arguments are those of `Client.read`."""
         found = wait(self._source.get([key], (level, at_least, bookmark, on_unmet)))
-        return Found(found.rows[0] if found.rows else None, found.header, found.local)
+        self._notices.warn()
+        return Found(found.rows[0] if found.rows else None, found.header, found.local, found.unanswered)
 
     def get_many(
         self,
@@ -46,10 +49,12 @@ class Gets:
         bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
     ) -> FoundMany:
-        """Returns the rows of up to 1000 keys, all from one state. Together, they may have at most 4 MiB."""
+        """Returns the rows of up to 1000 keys, from one state of each partition. They may have 4 MiB in all."""
         if isinstance(keys, (str, bytes)):
             raise TypeError("get_many takes a list of keys; for one key, use get")
-        return wait(self._source.get(list(keys), (level, at_least, bookmark, on_unmet)))
+        found = wait(self._source.get(list(keys), (level, at_least, bookmark, on_unmet)))
+        self._notices.warn()
+        return found
 
 
 class Table(Gets):
@@ -63,16 +68,26 @@ class Table(Gets):
 
     Rows stay until they are deleted or expire, even if their records are trimmed. Every write takes effect exactly
     once: if an answer is lost, the client's retry reports the original success, not a mismatch with its own row.
+
+    In a topic, gets and writes find each key in its partition. A write of keys in several partitions can't be atomic,
+    and raises `Invalid`. Scans, followers and caches use one partition; `Client.scan_topic` covers all.
     """
 
-    __slots__ = ("_client", "_incarnation", "_name", "_session")
+    __slots__ = ("_client", "_incarnation", "_name", "_partition", "_session")
 
     _source: _native.Table
 
     def __init__(
-        self, client: _native.Client, session: _native.Session | None, name: str, incarnation: int | None
+        self,
+        client: _native.Client,
+        session: _native.Session | None,
+        name: str,
+        incarnation: int | None,
+        partition: int | None,
     ) -> None:
-        self._source = client.table(name, session, incarnation)
+        self._source = client.table(name, session, incarnation, partition)
+        self._notices = Notices(client, name)
+        self._partition = partition
         self._client = client
         self._session = session
         self._name = name
@@ -154,8 +169,12 @@ class Table(Gets):
         Appended(first_offset=1, next_offset=3)
         """
         conditions: Expect = expect or dict[Key, int | None]()
-        write = Write(self._name, records, conditions, expected_offset, writer_epoch, self._incarnation, producer)
-        return (wait(self._client.write_tables([write], self._session)))[0]
+        write = Write(
+            self._name, records, conditions, expected_offset, writer_epoch, self._incarnation, producer, self._partition
+        )
+        (appended,) = wait(self._client.write_tables([write], self._session))
+        self._notices.warn()
+        return appended
 
     def scan(
         self,
@@ -185,7 +204,8 @@ class Table(Gets):
         """
         freshness = level, at_least, bookmark, on_unmet
         return Scanner(
-            self._source.scan(prefix, from_key, to_key, from_offset, max_rows, reverse, keys_only, freshness)
+            self._source.scan(prefix, from_key, to_key, from_offset, max_rows, reverse, keys_only, freshness),
+            self._notices,
         )
 
     def follow(
@@ -214,7 +234,9 @@ class Table(Gets):
         Synced()
         Deleted(key=b'ada', offset=1)
         """
-        return Follower(self._source.follow(prefix, resume_timeout, (level, at_least, bookmark, on_unmet)))
+        return Follower(
+            self._source.follow(prefix, resume_timeout, (level, at_least, bookmark, on_unmet)), self._notices
+        )
 
     def cached(self, prefix: Key = "", *, level: Level | None = None) -> Cache:
         """Loads the rows with a prefix into memory, and keeps them current until the cache is closed.
@@ -226,7 +248,9 @@ class Table(Gets):
         ...     print((users.get("ada")).local)
         True
         """
-        return Cache(wait(self._source.cached(prefix, level)))
+        cache = wait(self._source.cached(prefix, level))
+        self._notices.warn()
+        return Cache(cache, self._notices)
 
 
 class Cache(Gets):
@@ -247,8 +271,9 @@ class Cache(Gets):
 
     _source: _native.Cache
 
-    def __init__(self, cache: _native.Cache) -> None:
+    def __init__(self, cache: _native.Cache, notices: Notices) -> None:
         self._source = cache
+        self._notices = notices
 
     def __enter__(self) -> Cache:
         return self

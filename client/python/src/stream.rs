@@ -1,26 +1,36 @@
-//! Scans and followers. A task of the runtime receives ahead of Python, up to a limit.
+//! Scans, followers, and reads of whole topics. A task of the runtime receives ahead of Python, up
+//! to a limit.
 
 use std::sync::{Arc, OnceLock};
 
 use pyo3::{IntoPyObjectExt, prelude::*};
-use quorate_client::table::{Follow, FollowEvent, Scan};
+use quorate_client::{
+    ReadBatch, TailEvent,
+    table::{Follow, FollowEvent, Scan},
+    topic::{TopicRead, TopicScan, TopicTail},
+};
 use tokio::{
     sync::{Mutex, mpsc},
     task::AbortHandle,
 };
 
 use crate::{
+    batch::Decoded,
     failure::Failure,
     pending::Pending,
     process::{Owned, Process},
     results::ToPython,
+    topic_results::InPartition,
 };
 
 /// Events that wait for Python. A row has at most 1 MiB.
 const AHEAD: usize = 64;
 
+/// The same for batches, which are larger.
+const BATCHES_AHEAD: usize = 8;
+
 /// An event, and the offset as of which the events up to it give the table, if there is one.
-type Step = (FollowEvent, Option<u64>);
+type Step = (Box<dyn ToPython>, Option<u64>);
 
 impl ToPython for Vec<Step> {
     fn to_python(&self, py: Python<'_>) -> PyResult<Py<PyAny>> {
@@ -35,7 +45,7 @@ struct Shared {
     end: OnceLock<Result<(), Failure>>,
 }
 
-/// A scan or a follower. Its first event is a header.
+/// A stream of events. The first one shows that it has started: a header, or `None` for a topic.
 #[pyclass(frozen, module = "quorate._native")]
 pub struct Stream {
     shared: Owned<Arc<Shared>>,
@@ -44,11 +54,11 @@ pub struct Stream {
 
 impl Stream {
     pub fn scan(py: Python<'_>, scan: Scan) -> Self {
-        Self::start(py, |steps| async move {
+        Self::start(py, AHEAD, |steps| async move {
             let mut scanner = scan.open().await?;
             let mut event = Some(FollowEvent::Header(scanner.header().clone()));
             while let Some(next) = event {
-                send(&steps, (next, None)).await?;
+                send(&steps, next, None).await?;
                 event = scanner.next().await?.map(FollowEvent::Put);
             }
             Ok(())
@@ -56,23 +66,63 @@ impl Stream {
     }
 
     pub fn follow(py: Python<'_>, follow: Follow) -> Self {
-        Self::start(py, |steps| async move {
+        Self::start(py, AHEAD, |steps| async move {
             let mut follower = follow.open().await?;
             let mut event = FollowEvent::Header(follower.header().clone());
             loop {
-                send(&steps, (event, follower.next_offset())).await?;
+                send(&steps, event, follower.next_offset()).await?;
                 event = follower.next().await?;
             }
         })
     }
 
-    fn start<F>(py: Python<'_>, receive: impl FnOnce(mpsc::Sender<Step>) -> F) -> Self
+    pub fn read_topic(py: Python<'_>, read: TopicRead) -> Self {
+        Self::start(py, BATCHES_AHEAD, |steps| async move {
+            let mut reader = read.open().await?;
+            send(&steps, (), None).await?;
+            while let Some(next) = reader.next_batch().await? {
+                send_batch(&steps, next.partition, &next.batch).await?;
+            }
+            Ok(())
+        })
+    }
+
+    pub fn tail_topic(py: Python<'_>, tail: TopicTail) -> Self {
+        Self::start(py, BATCHES_AHEAD, |steps| async move {
+            let mut tailer = tail.open().await?;
+            send(&steps, (), None).await?;
+            loop {
+                let next = tailer.next().await?;
+                match next.event {
+                    TailEvent::Batch(batch) => send_batch(&steps, next.partition, &batch).await?,
+                    TailEvent::Gap(gap) => {
+                        send(&steps, InPartition(next.partition, gap), None).await?
+                    }
+                    _ => {}
+                }
+            }
+        })
+    }
+
+    pub fn scan_topic(py: Python<'_>, scan: TopicScan) -> Self {
+        Self::start(py, AHEAD, |steps| async move {
+            let mut scanner = scan.open().await?;
+            send(&steps, (), None).await?;
+            while let Some(next) = scanner.next().await? {
+                send(&steps, InPartition(next.partition, next.row), None).await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn start<F>(py: Python<'_>, ahead: usize, receive: impl FnOnce(mpsc::Sender<Step>) -> F) -> Self
     where
         F: Future<Output = Result<(), Failure>> + Send + 'static,
     {
-        let (sender, receiver) = mpsc::channel(AHEAD);
+        let (sender, receiver) = mpsc::channel(ahead);
         let shared = Arc::new(Shared { steps: Mutex::new(receiver), end: OnceLock::new() });
-        let (receiving, ending) = (receive(sender.clone()), shared.clone());
+        let receiving = receive(sender.clone());
+        let ending = shared.clone();
         let task = Process::current(py).spawn(Box::pin(async move {
             let end = receiving.await;
             ending.end.get_or_init(|| end);
@@ -88,8 +138,24 @@ impl Stream {
     }
 }
 
-async fn send(steps: &mpsc::Sender<Step>, step: Step) -> Result<(), Failure> {
-    steps.send(step).await.map_err(|_| Failure::Lost)
+async fn send(
+    steps: &mpsc::Sender<Step>,
+    event: impl ToPython + 'static,
+    offset: Option<u64>,
+) -> Result<(), Failure> {
+    steps.send((Box::new(event), offset)).await.map_err(|_| Failure::Lost)
+}
+
+async fn send_batch(
+    steps: &mpsc::Sender<Step>,
+    partition: u32,
+    batch: &ReadBatch,
+) -> Result<(), Failure> {
+    let records = Decoded::of(batch)?;
+    if records.is_empty() {
+        return Ok(());
+    }
+    send(steps, InPartition(partition, records), None).await
 }
 
 impl Drop for Stream {
