@@ -12,7 +12,7 @@ from typing import Any
 from browser import chromium
 from console_tab import Console, console
 
-ARTICLES = ["lamp", "desk", "chair", "shelf", "rug", "bulb", "floor lamp", "stool", "mirror"]
+ARTICLES = ["lamp", "desk", "chair", "shelf", "rug", "bulb", "lampshade", "stool", "mirror"]
 ORDERS = 12_480
 # The newest orders are sent one by one, so that they have different times.
 SINGLE_ORDERS = 36
@@ -67,7 +67,7 @@ def show_queue(tab: Console) -> float:
     for number, delay in [(412, "45m"), (877, "80h")]:
         quorate(f"append {{mail}}/invoices --after {delay} --id remind-{70_000 + number}", order(number))
     tab.go("#/logs/%7Bmail%7D%2Finvoices/cursors")
-    for text in ["2 dead letters", "remind-70877", "±0"]:
+    for text in ["550 mailbox", "remind-70877", "±0"]:
         tab.shows(text)
     return tab.bottom_of(".records") + 24
 

@@ -64,13 +64,39 @@ impl Operation {
 const NAME: &str = "{name}";
 const CURSOR_NAME: &str = "{cursor}";
 
+/// One of the console's scripts. They are no part of the API, so `openapi.json` leaves them out.
+macro_rules! script {
+    ($name:literal) => {
+        file(
+            concat!("/console/", $name),
+            "text/javascript; charset=utf-8",
+            include_str!(concat!("console/", $name)),
+        )
+    };
+}
+
 pub const FILES: &[Operation] = &[
     file("/openapi.json", "application/json", super::OPENAPI),
     file("/", "text/html; charset=utf-8", include_str!("console/index.html")),
-    file("/console.js", "text/javascript; charset=utf-8", include_str!("console/console.js")),
-    file("/elements.js", "text/javascript; charset=utf-8", include_str!("console/elements.js")),
-    file("/topics.js", "text/javascript; charset=utf-8", include_str!("console/topics.js")),
     file("/console.css", "text/css; charset=utf-8", include_str!("console/console.css")),
+    script!("catalog.js"),
+    script!("charts.js"),
+    script!("console.js"),
+    script!("elements.js"),
+    script!("gateway.js"),
+    script!("jobs.js"),
+    script!("live.js"),
+    script!("names.js"),
+    script!("overview.js"),
+    script!("pages.js"),
+    script!("records.js"),
+    script!("rows.js"),
+    script!("scanner.js"),
+    script!("search.js"),
+    script!("topics.js"),
+    script!("values.js"),
+    script!("view.js"),
+    script!("waiting.js"),
 ];
 
 const fn file(path: &'static str, kind: &'static str, text: &'static str) -> Operation {
@@ -205,9 +231,10 @@ mod tests {
                 methods.map(|method| (path.clone(), method.to_uppercase()))
             })
             .collect();
-        let routed = all().map(|o| (o.path.to_owned(), o.method.to_owned()));
+        let api = || all().filter(|operation| !operation.path.starts_with("/console/"));
+        let routed = api().map(|o| (o.path.to_owned(), o.method.to_owned()));
         assert_eq!(described, routed.collect());
-        for operation in all() {
+        for operation in api() {
             let described = &document["paths"][operation.path][operation.method.to_lowercase()];
             let own = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
             let of = |kind| parameters(&document, described, kind);

@@ -36,7 +36,7 @@ export class LagHistory {
       chart(`The lag went from ${count(first.lag)} to ${count(last.lag)}, and was at most ${count(highest)}`,
         svg('polygon', { class: 'area', points: `0,${CHART.height} ${points} ${CHART.width},${CHART.height}` }),
         svg('polyline', { class: 'line', points })),
-      h('small', null, samples.length > 1 ? `${change === '0' ? '±0' : change} in ${age(first.at)}` : 'measuring …'),
+      h('small', null, samples.length > 1 ? `${change === '0' ? '±0' : change} in ${age(first.at)}` : 'measuring'),
     ];
   }
 }

@@ -69,9 +69,9 @@ function unreadView(unread) {
 
 /**
  * Runs a scanner, and adds its matches to `list`, a page at a time. The user can cancel it, and let it continue.
- * `noun` is what a match is called; without one, every record matches.
+ * `isSearch`: the user has asked for a key or a text.
  */
-export function scannerView(scanner, list, noun, signal) {
+export function scannerView(scanner, list, isSearch, signal) {
   const status = h('p', { class: 'soft', role: 'status' });
   const unread = h('div');
   const failure = h('div');
@@ -80,10 +80,11 @@ export function scannerView(scanner, list, noun, signal) {
 
   function progress() {
     const { reachedMs } = scanner;
-    const read = plural(scanner.spent.records, 'record');
-    const result = noun ? `${count(found)} ${noun[found === 1 ? 0 : 1]} in ${read}` : plural(found, 'record');
-    if (reachedMs === null) return scanner.unread.length ? `${result}. Some could not be read.` : `${result}. ${noun ? 'The search is complete' : 'There are no others'}.`;
-    if (!noun && found) return `${result}, newest first.`;
+    const matches = `${count(found)} ${found === 1 ? 'match' : 'matches'} in ${plural(scanner.spent.records, 'record')}`;
+    const result = isSearch ? matches : plural(found, 'record');
+    if (reachedMs === null && scanner.unread.length) return `${result}. Some could not be read.`;
+    if (reachedMs === null) return `${result}. ${isSearch ? 'The search is complete' : 'There are no others'}.`;
+    if (!isSearch && found) return `${result}, newest first.`;
     return scanner.spent.records ? `${result}, searched back to ${localTime(reachedMs)}.` : 'No record has been read.';
   }
 
@@ -92,12 +93,12 @@ export function scannerView(scanner, list, noun, signal) {
     fill(unread, unreadView(scanner.unread));
     // Screen readers get only the result.
     status.ariaBusy = String(Boolean(running));
-    const label = running ? 'Cancel' : noun ? 'Search further' : 'Show older';
-    for (const control of controls) {
+    const label = running ? 'Cancel' : isSearch ? 'Search further' : 'Show older';
+    for (const control of [above, below]) {
       if (control.textContent !== label) fill(control, label);
-      control.hidden = !running && scanner.reachedMs === null;
     }
-    controls[1].hidden ||= found < PAGE_RECORDS;
+    above.hidden = !running && scanner.reachedMs === null;
+    below.hidden = above.hidden || found < PAGE_RECORDS;
   }
 
   async function run() {
@@ -118,10 +119,12 @@ export function scannerView(scanner, list, noun, signal) {
     showProgress(cancelled.aborted && 'Cancelled. ');
   }
 
-  const controls = [0, 1].map(() => button('', () => (running ? running.abort() : run())));
+  const cancelOrContinue = () => (running ? running.abort() : run());
+  const above = button('', cancelOrContinue);
+  const below = button('', cancelOrContinue);
   signal.addEventListener('abort', () => running?.abort());
   run();
-  return [unread, h('div', { class: 'row spread progress' }, status, controls[0]), failure, list.element, h('p', { class: 'more' }, controls[1])];
+  return [unread, h('div', { class: 'row spread progress' }, status, above), failure, list.element, h('p', { class: 'more' }, below)];
 }
 
 /** Shows the newest records of these partitions that match the search in `query`. */
@@ -137,5 +140,5 @@ export function showSearch(partitions, content, signal, query) {
   const list = new RecordList([partitions.length > 1 && PARTITION, OFFSET, TIME, KEY, VALUE], sought);
   fill(content,
     partitions.some(({ log }) => log?.archive_reads && log.start_offset > 0) && notice('Records that are only in the archive are left out.'),
-    scannerView(scanner, list, (key || sought) && ['match', 'matches'], signal));
+    scannerView(scanner, list, Boolean(key || sought), signal));
 }

@@ -144,6 +144,6 @@ export class DeadLetters {
     // A record that is close to a limit has no space for the headers that name its origin.
     const test = record => headerOf(record, 'dead-letter-log') == null || this.#origins.has(headerOf(record, 'dead-letter-log'));
     const list = new RecordList([TIME, showsCursor && CURSOR, ATTEMPTS, error, VALUE]);
-    return scannerView(new Scanner([{ partition: 0, log }], { test }), list, ['dead letter', 'dead letters'], signal);
+    return scannerView(new Scanner([{ partition: 0, log }], { test }), list, false, signal);
   }
 }
