@@ -1,10 +1,10 @@
 import { randomId } from "./append.js";
 import { checkFields } from "./checks.js";
 import { invalid } from "./errors.js";
-import { callJson, logPath, type Request, type Transport } from "./http.js";
+import { callJson, logPath, query, type Request, type Transport } from "./http.js";
 import { timeParameter } from "./read.js";
 import { type Content, content, decodeContents, encodeAll, type LogRecord, type NewRecord, type WireRecord } from "./records.js";
-import { keyQuery } from "./rows.js";
+import { checkKey, keyQuery } from "./rows.js";
 
 /** When a record is appended. Set either `afterMs` or `at`. */
 export interface ScheduleOptions {
@@ -66,7 +66,7 @@ export class Schedule {
       throw invalid(`afterMs must be a number of milliseconds from 0 on, not ${afterMs}`);
     }
     const after = afterMs === undefined ? undefined : `${Math.ceil(afterMs)}ms`;
-    const path = this.#path + keyQuery({ id }, { after, at: timeParameter("at", at) });
+    const path = this.#path + idQuery(id, { after, at: timeParameter("at", at) });
     const headers = { "Content-Type": "application/json", "Idempotency-Key": randomId() };
     const body = `[${encodeAll(record).join()}]`;
     await callJson(this.#transport, { method: "POST", path, headers, body, repeatable: true, signal });
@@ -77,7 +77,7 @@ export class Schedule {
   async *list(): AsyncGenerator<Scheduled, void, void> {
     let page: Page | undefined;
     do {
-      const request: Request = { method: "GET", path: this.#path + keyQuery({}, { page: page?.next_page }), repeatable: true };
+      const request: Request = { method: "GET", path: this.#path + query({ page: page?.next_page }), repeatable: true };
       page = await callJson<Page>(this.#transport, request);
       yield* page.scheduled.map(toScheduled);
     } while (page.next_page !== null);
@@ -86,9 +86,15 @@ export class Schedule {
   /** Returns whether the call came in time. If not, the record was appended, or no record had this id. */
   async cancel(id: Content): Promise<boolean> {
     const headers = { "Idempotency-Key": randomId() };
-    const request: Request = { method: "DELETE", path: this.#path + keyQuery({ id }, {}), headers, repeatable: true };
+    const request: Request = { method: "DELETE", path: this.#path + idQuery(id), headers, repeatable: true };
     return (await callJson<{ cancelled: boolean }>(this.#transport, request)).cancelled;
   }
+}
+
+/** An id that is text stays readable, for example in the log of a proxy. */
+function idQuery(id: Content, others: Record<string, string | undefined> = {}): string {
+  checkKey(id);
+  return typeof id === "string" ? query({ ...others, id }) : keyQuery({ id }, others);
 }
 
 function toScheduled(wire: Page["scheduled"][number]): Scheduled {
