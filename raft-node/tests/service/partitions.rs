@@ -1,9 +1,12 @@
 //! What a node knows about the partitions of a topic: their number in answers, `sole_partition`, and their names.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
+use quorate_client::Client;
 use quorate_local::until;
 use quorate_proto::{
-    admin::v1::GetPlacementResponse,
+    admin::v1::{GetPlacementResponse, MoveReplica, change_placement_request::Change},
     route::Layout,
     topics::{DELETING, ID, PARTITION_OF, PARTITIONS, log_name},
     v1::*,
@@ -13,7 +16,7 @@ use tonic::Status;
 use super::{
     Logs, all, append_if,
     cluster::{Cluster, TIMEOUT, detail},
-    create, placement, read, refused,
+    create, placement, read, refused, splits,
 };
 
 pub(super) fn attributes(entries: &[(&str, &str)]) -> Option<Attributes> {
@@ -186,31 +189,60 @@ async fn create_anywhere(cluster: &Cluster, name: &str) -> Option<ErrorKind> {
     until(TIMEOUT, attempt).await.unwrap()
 }
 
+/// Splits group 1, and waits until its child has other voters. Returns the voters of each group.
+async fn split_apart(cluster: &Cluster, client: &Client) -> Vec<BTreeSet<u64>> {
+    let voters_of = |now: &GetPlacementResponse| -> Vec<BTreeSet<u64>> {
+        now.groups.iter().map(|group| group.voters.iter().copied().collect()).collect()
+    };
+    placement::roles(cluster).await;
+    splits::split(cluster, 4, 2).await;
+    placement::wait(cluster, |now| now.is_settled() && now.groups.len() == 3).await;
+    // Balancing may do this first.
+    placement::ask(cluster, client, async |admin| {
+        let now = admin.placement().await?;
+        let voters = voters_of(&now);
+        if now.moves.is_empty() && voters[1] == voters[2] {
+            let from = *voters[2].last().unwrap();
+            let to = (1..=4).find(|id| !voters[2].contains(id)).unwrap();
+            admin.change_placement(Change::MoveReplica(MoveReplica { group: 2, from, to })).await?;
+        }
+        Ok(())
+    })
+    .await;
+    let is_apart = |now: &GetPlacementResponse| {
+        let voters = voters_of(now);
+        now.is_settled() && voters[1] != voters[2] && voters[1].len() == 3 && voters[2].len() == 3
+    };
+    voters_of(&placement::wait(cluster, is_apart).await)
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_is_guarded_by_a_definition_on_other_nodes_and_without_a_majority() {
     let (mut cluster, client) = placement::placed("").await;
-    let [_, _, outside] = placement::roles(&cluster).await;
-    placement::has_deleted(&cluster, outside).await;
     let definition =
         [(ID, "id"), (PARTITIONS, "100")].map(|(name, value)| (name.into(), value.into()));
     client.set_attributes("a", &definition.into(), None, None).await.unwrap();
-    let in_first_group = |from: u32| {
-        let mut names = (from..).map(|index| log_name("a", index));
-        names.find(|name| Layout::new(2, 1).group_of(name) == 0).unwrap()
+    let voters = split_apart(&cluster, &client).await;
+    let layout = Layout::new(3, 2).with_heir(1);
+    let home = layout.group_of("a");
+    let in_other_group = |from: u32| {
+        (from..)
+            .map(|index| log_name("a", index))
+            .find(|name| layout.group_of(name) != home)
+            .unwrap()
     };
-    let partition = in_first_group(1);
-    refused(create_table(&mut cluster.logs(outside), &partition, &[]).await, ErrorKind::Conflict);
-    for n in 0..4 {
-        let (_, first) = read(&mut cluster.logs(n), all("a", Level::Linearizable)).await.unwrap();
-        assert_eq!(first.header.unwrap().partitions, 100);
-    }
+    let partition = in_other_group(1);
+    let with_definition = &voters[home as usize];
+    let with_partition = &voters[layout.group_of(&partition) as usize];
+    let node = |id: Option<&u64>| *id.unwrap() as usize - 1;
 
-    // Group 1 has the definition, and loses two voters. Group 0 loses one.
-    let groups = placement::wait(&cluster, GetPlacementResponse::is_settled).await.groups;
-    for is_in_both in [false, true] {
-        let id = groups[1].voters.iter().find(|id| groups[0].voters.contains(id) == is_in_both);
-        cluster.kill(*id.expect("the groups have different voters") as usize - 1);
-    }
+    let mut outside = cluster.logs(node(with_partition.difference(with_definition).next()));
+    refused(create_table(&mut outside, &partition, &[]).await, ErrorKind::Conflict);
+    let (_, first) = read(&mut outside, all("a", Level::Linearizable)).await.unwrap();
+    assert_eq!(first.header.unwrap().partitions, 100);
+
+    cluster.kill(node(with_definition.difference(with_partition).next()));
+    cluster.kill(node(with_definition.intersection(with_partition).last()));
     assert_eq!(create_anywhere(&cluster, &partition).await, Some(ErrorKind::Conflict));
-    assert_eq!(create_anywhere(&cluster, &in_first_group(100)).await, None);
+    assert_eq!(create_anywhere(&cluster, &in_other_group(100)).await, None);
 }
