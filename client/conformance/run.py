@@ -16,8 +16,7 @@ from functools import partial
 from pathlib import Path
 
 from harness.cluster import Cluster
-from harness.play import COMMAND_LINE, PLAIN_HTTP, Outcome, Way, play
-from harness.runner import Silent
+from harness.play import COMMAND_LINE, PLAIN_HTTP, Way, play
 from harness.scenario import Scenario, load
 
 _HERE = Path(__file__).resolve().parent
@@ -93,10 +92,7 @@ def _other_ways(arguments: argparse.Namespace) -> list[Way]:
 
 def _plays(cluster: Cluster, way: Way, scenario: Scenario) -> bool:
     began = time.monotonic()
-    try:
-        outcome = play(cluster, way, scenario)
-    except Silent as silent:
-        outcome = Outcome([str(silent)])
+    outcome = play(cluster, way, scenario)
     heading = f"{way.name} {scenario.name} ({time.monotonic() - began:.1f} s)"
     if outcome.problems:
         heading = f"✗ {heading}"

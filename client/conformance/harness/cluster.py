@@ -27,6 +27,10 @@ _TIMEOUT = 120.0
 _LOCK_TAKEN = 75
 
 
+class CommandFailed(Exception):
+    """A command of the harness has failed."""
+
+
 class Cluster:
     """Listens on 127.0.0.1 only, on free ports."""
 
@@ -123,7 +127,8 @@ class Cluster:
     def quorate(self, *arguments: str, stdin: str = "") -> str:
         """Runs the command line, bypassing the proxies, and returns what it prints."""
         ran = self._run(*arguments, stdin=stdin)
-        assert ran.returncode == 0, f"quorate {' '.join(arguments)}: {ran.stderr}"
+        if ran.returncode != 0:
+            raise CommandFailed(f"quorate {' '.join(arguments)}: {ran.stderr}")
         return ran.stdout
 
     def hold_lock(self, log: str) -> None:

@@ -10,11 +10,11 @@ from itertools import count
 from pathlib import Path
 
 from .answers import differences, unexpected
-from .cluster import Cluster
+from .cluster import Cluster, CommandFailed
 from .events import Events
 from .faults import Faults, Plan
 from .history import History
-from .runner import Runner
+from .runner import Runner, Silent
 from .scenario import Call, Json, Scenario, Step
 
 
@@ -59,6 +59,9 @@ def play(cluster: Cluster, way: Way, scenario: Scenario) -> Outcome:
     try:
         for number, step in enumerate(scenario.steps, 1):
             game.play(number, step)
+    except (CommandFailed, Silent) as error:
+        # The problems of earlier steps may be the cause.
+        return Outcome([*game.outcome.problems, str(error)])
     finally:
         game.end()
     game.outcome.problems += game.history.check(lambda log: cluster.values(game.prefix + log))

@@ -14,6 +14,8 @@ from serving import Failed, Json, described, differing, keyed, lag_of, serve, se
 
 _PROGRAM = Path(os.environ["QUORATE_BIN_DIR"]) / "quorate"
 _OPTIONS = ("--profile", "/dev/null", "--output", "json", "--timeout", "60s")
+# A tail or a worker waits for missing records without a limit. This ends it before the harness kills the runner.
+_LIMIT = ("timeout", "--verbose", "90s")
 
 
 @dataclass(frozen=True)
@@ -37,7 +39,7 @@ def run(*arguments: object, records: Sequence[Json] = (), accept: str = "") -> R
 
 
 def _words(arguments: Sequence[object]) -> list[str]:
-    return [str(word) for word in (_PROGRAM, *_OPTIONS, *arguments)]
+    return [str(word) for word in (*_LIMIT, _PROGRAM, *_OPTIONS, *arguments)]
 
 
 def _documents(text: str) -> list[Json]:
@@ -54,7 +56,7 @@ def _error(stderr: str) -> Json:
     for line in stderr.splitlines():
         if line.startswith('{"error"'):
             return dict(json.loads(line)["error"])
-    return {"kind": "USAGE", "effect": "NONE", "message": stderr}
+    return {"kind": "FAILED", "effect": "UNKNOWN", "message": stderr}
 
 
 def _option(command: Json, name: str) -> list[object]:
@@ -128,7 +130,7 @@ def tail(command: Json) -> Json:
                     send(command)
                 records.append(described(record, record["partition"]))
         except Failed:
-            process.kill()
+            process.terminate()
             raise
         stderr = process.stderr.read()
     if process.returncode != 0:

@@ -46,8 +46,8 @@ def described(record: Json, partition: int) -> Json:
 
 def lag_of(topic: Json, cursor: str) -> Json:
     """Returns the answer to `lag`, from the description of a topic."""
-    (group,) = (group for group in topic["consumer_groups"] if group["name"] == cursor)
-    return {"lag": [partition["lag"] for partition in group["partitions"]]}
+    groups = {group["name"]: group["partitions"] for group in topic["consumer_groups"]}
+    return {"lag": [partition["lag"] for partition in groups.get(cursor, [])]}
 
 
 def settings_of(topic: Json) -> Json:

@@ -13,7 +13,7 @@ import subprocess
 import sys
 import traceback
 from collections.abc import Iterator
-from contextlib import closing, redirect_stdout
+from contextlib import closing, redirect_stdout, suppress
 from io import StringIO
 from pathlib import Path
 
@@ -61,11 +61,17 @@ def run(test: doctest.DocTest, names: dict[str, object], loop: asyncio.AbstractE
             pytest.fail(f"{example.source}wanted:\n{wanted}got:\n{printed.getvalue()}")
 
 
+def delete_all_logs(client: quorate.sync.Client) -> None:
+    for log in client.list_logs():
+        # An empty schedule is deleted together with its log.
+        with suppress(quorate.LogNotFound):
+            client.delete_log(log.name)
+
+
 @pytest.mark.parametrize("test", list(examples()), ids=lambda test: test.name)
 def test_docstring(test: doctest.DocTest, client: quorate.sync.Client, cluster: Cluster) -> None:
     # Each example has a client and an empty log.
-    for log in client.list_logs():
-        client.delete_log(log.name)
+    delete_all_logs(client)
     client.create_log("orders")
     names: dict[str, object] = {"quorate": quorate, "asyncio": asyncio}
     module = test.name.rpartition(".")[0]
@@ -86,8 +92,7 @@ def programs() -> list[str]:
 
 @pytest.mark.parametrize("program", programs())
 def test_program(program: str, client: quorate.sync.Client, cluster: Cluster) -> None:
-    for log in client.list_logs():
-        client.delete_log(log.name)
+    delete_all_logs(client)
     environment = {**os.environ, "QUORATE_ENDPOINTS": ",".join(cluster.endpoints)}
     program = program.replace("127.0.0.1:7101", cluster.endpoints[0])
     command = [sys.executable, "-W", "error", "-c", program]
