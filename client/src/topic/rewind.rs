@@ -6,6 +6,7 @@ use futures::future::BoxFuture;
 
 use super::{
     Topics,
+    permission::Action,
     start::{WholeTopic, find_bookmark},
 };
 use crate::{
@@ -46,7 +47,11 @@ impl Topics {
         to: Rewind,
     ) -> BoxFuture<'a, Result<Vec<CursorInfo>>> {
         Box::pin(async move {
+            self.check(Action::Configure, name, 0).await?;
             let whole = &self.whole(name, &Consistency::linearizable()).await?;
+            if whole.topic.partitions > 1 {
+                self.check(Action::Configure, name, whole.topic.partitions - 1).await?;
+            }
             let moves = whole.each(|_, log| Box::pin(plan(whole, log, cursor, to))).await?;
             let has_moved = &AtomicBool::new(false);
             let moved = whole.each(|index, log| {

@@ -102,6 +102,9 @@ impl Topics {
                 Level::Eventual => self.find_available(name).await,
                 _ => self.find(name).await,
             };
+            if let Err(TopicError::Unknown(_)) = found {
+                self.check_not_lost(name).await.map_err(TopicError::into_error)?;
+            }
             let topic = found.map_err(TopicError::into_error)?;
             let describe = |index| self.existing_partition(&topic, index);
             let logs = logs::read_each(topic.partitions, describe).await;

@@ -23,15 +23,17 @@ pub(super) struct Rest {
     pub missing: BTreeMap<u32, u64>,
     /// By which they recognise their part. Release 0.9.0 printed neither this nor the sequences.
     pub producer: Option<ProducerId>,
+    /// Of the topic's name. Release 0.9.0 did not print it.
+    pub topic_crc32c: Option<u32>,
 }
 
 impl Rest {
     /// Reads the value of `--resume-from`.
     pub fn parse(text: &str) -> Option<Self> {
-        let (text, producer) = match text.split_once('+') {
-            Some((text, id)) => (text, Some(id.parse().ok()?)),
-            None => (text, None),
-        };
+        let mut sections = text.splitn(3, '+');
+        let text = sections.next()?;
+        let producer = sections.next().map(str::parse).transpose().ok()?;
+        let topic_crc32c = sections.next().map(|hex| u32::from_str_radix(hex, 16));
         let part = |field: &str| {
             let (index, sequence) = field.split_once('.').unwrap_or((field, "0"));
             Some((index.parse().ok()?, sequence.parse().ok()?))
@@ -44,9 +46,15 @@ impl Rest {
             partitions: fields.next()?.parse().ok()?,
             missing: fields.map(part).collect::<Option<_>>()?,
             producer,
+            topic_crc32c: topic_crc32c.transpose().ok()?,
         };
         let highest = rest.missing.keys().last().copied().unwrap_or(0);
         (rest.records > 0 && highest < rest.partitions).then_some(rest)
+    }
+
+    /// Whether a run on this topic may have printed it.
+    pub fn is_of(&self, topic: &str) -> bool {
+        self.topic_crc32c.is_none_or(|crc32c| crc32c == crc32c::crc32c(topic.as_bytes()))
     }
 
     /// Reads the input up to the batch's end, and returns the batch. It blocks.
@@ -69,10 +77,12 @@ impl Rest {
 
 impl fmt::Display for Rest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { first_record, records, crc32c, partitions, missing, producer } = self;
+        let Self { first_record, records, crc32c, partitions, missing, producer, topic_crc32c } =
+            self;
         write!(f, "{first_record}-{records}-{crc32c:08x}-{partitions}")?;
         missing.iter().try_for_each(|(index, sequence)| write!(f, "-{index}.{sequence}"))?;
-        producer.iter().try_for_each(|id| write!(f, "+{id}"))
+        producer.iter().try_for_each(|id| write!(f, "+{id}"))?;
+        topic_crc32c.iter().try_for_each(|crc32c| write!(f, "+{crc32c:08x}"))
     }
 }
 
@@ -99,7 +109,8 @@ mod tests {
             id: Option<[u8; 16]>,
         ) {
             let producer = id.map(ProducerId);
-            let rest = Rest { first_record, records, crc32c, partitions: 9, missing, producer };
+            let topic_crc32c = id.map(|_| !crc32c);
+            let rest = Rest { first_record, records, crc32c, partitions: 9, missing, producer, topic_crc32c };
             prop_assert_eq!(Rest::parse(&rest.to_string()), Some(rest));
         }
     }

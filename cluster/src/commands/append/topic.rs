@@ -58,6 +58,11 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
         .as_deref()
         .map(|text| Rest::parse(text).ok_or_else(invalid))
         .transpose()?;
+    if rest.as_ref().is_some_and(|rest| !rest.is_of(&args.topic)) {
+        let what =
+            "this value of --resume-from is from a run on another topic; nothing was appended";
+        return Err(Failure::refused(what).advise("name that topic, or leave out --resume-from"));
+    }
     let source = source::open(&args.file)?;
     let client = sdk::client(global)?;
     let lookup = client.topics();
@@ -174,6 +179,7 @@ impl Produced {
             partitions,
             missing: missing.clone(),
             producer: Some(id),
+            topic_crc32c: Some(crc32c::crc32c(topic.name().as_bytes())),
         });
         let missing = &missing;
         let appends = parts.into_iter().map(|(index, part)| async move {

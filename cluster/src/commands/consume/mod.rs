@@ -128,7 +128,10 @@ async fn open(
     let is_open = opened.clone();
     let mut global = global.clone();
     global.other_sites.wait_for_switch = args.wait_for_switch;
-    let builder = sdk::builder(&global).on_notice(notice::listener("consume", output));
+    let builder = match scope {
+        Scope::Log => sdk::builder(&global).on_notice(notice::listener("consume", output)),
+        Scope::Topic => sdk::builder(&global).on_notice(notice::topic_worker_listener(output)),
+    };
     let builder = builder.on_waiting(move |waiting| {
         if let Some(line) = explainer.explain(waiting).filter(|_| !is_open.load(Ordering::Relaxed))
         {

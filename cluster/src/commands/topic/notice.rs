@@ -1,8 +1,8 @@
 //! The notice that a command's log is one partition of several, or that it leaves out compacted keys.
 //!
-//! The answers to reads and claims say so themselves, and reach the [`listener`]. Other answers don't, so a lookup runs
-//! next to those commands. If it fails, there is no notice, and the command is unaffected: it may need neither a
-//! majority nor the permission to describe the log.
+//! The answers to reads and claims say so themselves, and reach the [`listener`]. Other answers don't, nor do any from
+//! nodes of release 0.9.0, so a lookup runs next to the command. If it fails, the command is unaffected: it may need
+//! neither a majority nor the permission to describe the log.
 
 use std::{pin::pin, sync::Mutex, time::Duration};
 
@@ -31,8 +31,11 @@ const WAIT_AFTER_FAILURE: Duration = Duration::from_millis(300);
 static GIVEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 fn give(notice: String, output: Output) {
-    output.note(&notice);
-    GIVEN.lock().expect("nothing panics while holding it").push(notice);
+    let mut given = GIVEN.lock().expect("nothing panics while holding it");
+    if !given.contains(&notice) {
+        output.note(&notice);
+        given.push(notice);
+    }
 }
 
 /// Prints what a command's answers leave out. `instead` is the subcommand of `quorate topic` that covers it.
@@ -42,19 +45,32 @@ pub fn listener(instead: &'static str, output: Output) -> impl Fn(&Notice) + Sen
             NoticeKind::OnePartition { partitions } => {
                 one_of(log, log, &first_of(*partitions), COVERS_ONE, instead)
             }
-            NoticeKind::SkipsCompacted => format!(
-                "this command leaves out the keys that compaction has kept in {log}; to include \
-                 them, use {}",
-                match instead {
-                    "consume" => "`quorate topic consume`, once all nodes run release 0.10.0",
-                    _ => "--compacted",
-                }
-            ),
+            NoticeKind::SkipsCompacted => {
+                let remedy = match instead {
+                    "consume" => "a topic's worker gets them: see `quorate topic consume --help`",
+                    _ => "to include them, add --compacted",
+                };
+                leaves_out_compacted(log, remedy)
+            }
             // The keyed commands name unanswered partitions in their results.
             _ => return,
         };
         give(notice, output);
     }
+}
+
+/// Like [`listener`], for `quorate topic consume`.
+pub fn topic_worker_listener(output: Output) -> impl Fn(&Notice) + Send + Sync {
+    move |Notice { log, kind, .. }| {
+        if *kind == NoticeKind::SkipsCompacted {
+            let remedy = "it gets them only once the upgrade to release 0.10.0 is finished";
+            give(leaves_out_compacted(log, remedy), output);
+        }
+    }
+}
+
+fn leaves_out_compacted(log: &str, remedy: &str) -> String {
+    format!("this command leaves out the keys that compaction has kept in {log}; {remedy}")
 }
 
 const COVERS_ONE: &str = "this command covers only that one";
@@ -68,9 +84,13 @@ fn one_of(log: &str, topic: &str, partition: &str, effect: &str, instead: &str) 
         "describe" => "repeat it for each of the logs in",
         _ => "see",
     };
+    let argument = match instead {
+        // These need more than the topic's name.
+        "consume" | "rewind" => "--help".to_owned(),
+        _ => shell::operand(topic),
+    };
     format!(
-        "{log} is {partition} of the topic {topic}, and {effect}; for the whole topic, {how} `quorate topic {instead} {}`",
-        shell::operand(topic)
+        "{log} is {partition} of the topic {topic}, and {effect}; for the whole topic, {how} `quorate topic {instead} {argument}`"
     )
 }
 
@@ -96,26 +116,33 @@ impl Subject {
     /// `None` if the command has no such log.
     pub fn of(command: &Command) -> Option<Self> {
         let on = |log: &str, instead| Self { log: log.to_owned(), instead, when: When::Meanwhile };
-        let answered = |log: &str| Self { when: When::IfMissing, ..on(log, "describe") };
+        let if_missing = |log: &str| Self { when: When::IfMissing, ..on(log, "describe") };
+        // A reader that names a later partition does so on purpose.
+        let reads = |log: &str, instead| match split_name(log) {
+            Some(_) => if_missing(log),
+            None => on(log, instead),
+        };
         let keyed =
-            |log: &str, partition: Option<u32>| answered(&log_name(log, partition.unwrap_or(0)));
+            |log: &str, partition: Option<u32>| if_missing(&log_name(log, partition.unwrap_or(0)));
         Some(match command {
             // Scheduled records cover the whole topic.
             Command::Append(args) if args.when().is_some() => return None,
             Command::Scan(args) if args.scheduled => return None,
             Command::DeleteKey(args) if args.scheduled => return None,
             Command::Append(args) => on(&args.log, "produce"),
-            Command::Consume(args) => answered(&args.log),
-            Command::Read(args) => answered(&args.log),
-            Command::Tail(args) => answered(&args.log),
-            Command::Scan(args) => answered(&args.log),
+            Command::Consume(args) => reads(&args.log, "consume"),
+            Command::Read(args) => reads(&args.log, if args.follow { "tail" } else { "read" }),
+            Command::Tail(args) => reads(&args.log, "tail"),
+            Command::Scan(args) => reads(&args.log, "scan"),
             Command::Fence(args) => on(&args.log, "describe"),
             Command::Redrive(args) => on(&args.log, "describe"),
             Command::Get(args) => keyed(&args.log, args.partition),
             Command::Put(args) => keyed(&args.change.log, args.change.partition),
             Command::DeleteKey(args) => keyed(&args.change.log, args.change.partition),
             Command::Cursor(args) => match &args.command {
-                CursorCommand::List { log, .. } | CursorCommand::Show { log, .. } => answered(log),
+                CursorCommand::List { log, .. } | CursorCommand::Show { log, .. } => {
+                    reads(log, "lag")
+                }
                 CursorCommand::Move { log, .. } => on(log, "rewind"),
                 CursorCommand::Hold { log, .. } | CursorCommand::Delete { log, .. } => {
                     on(log, "lag")

@@ -39,6 +39,9 @@ fn a_resumed_produce_does_not_repeat_a_part_whose_answer_was_lost() {
     let message = cluster.fails(&words(&line), 3);
     let (_, place) = message.split_once("--resume-from ").expect(&message);
     cluster.ok(&words("topic recreate t --partition 2"));
+    let elsewhere =
+        format!("{} --resume-from {}", line.replace("produce t", "produce u"), place.trim());
+    assert!(cluster.fails(&words(&elsewhere), 1).contains("another topic"));
     // The second run is in the position of one whose first attempt has arrived.
     for _ in 0..2 {
         cluster.ok(&words(&format!("{line} --resume-from {}", place.trim())));

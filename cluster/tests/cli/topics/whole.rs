@@ -53,6 +53,8 @@ fn a_read_has_all_partitions_and_names_one_that_is_lost() {
         assert!(refusal.contains("partition 2 of the topic \"t\" is lost"), "{refusal}");
     }
     assert_eq!(cluster.json(&words("cursor show t billing"))["offset"], 1);
+    ok("log delete t --yes");
+    assert!(cluster.fails(&words("topic read t"), 1).contains("partition 0 of the topic"));
 }
 
 #[test]
@@ -96,8 +98,8 @@ fn a_scan_merges_the_pages_of_all_partitions_and_keeps_the_newest_row() {
 fn compacted_keys_reach_readers_and_workers_and_a_failing_one_becomes_a_dead_letter() {
     let cluster = with_records("cy:a\ncy:b\nabc:c\nabc:d\n");
     let ok = |line: &str| cluster.ok(&words(line));
-    ok("log trim t --before 2 --yes");
-    ok("log trim t/3 --before 2 --yes");
+    ok("log trim t --before 2");
+    ok("log trim t/3 --before 2");
     assert_eq!(ok("topic read t"), "b\nd\n");
     assert_eq!(ok("read t/3 --compacted"), "d\n");
     assert_eq!(ok("tail t/3 --compacted --from oldest --limit 1"), "d\n");
@@ -106,6 +108,8 @@ fn compacted_keys_reach_readers_and_workers_and_a_failing_one_becomes_a_dead_let
     assert!(text(&plain.stderr).contains("--compacted"), "{plain:?}");
 
     ok("log create dead");
+    // The limit counts only successes, and this one follows the dead letter.
+    ok("put t later d --partition 0");
     ok(
         "topic consume t --cursor c --attempts 2 --retry-after 1ms --dead-letter dead --limit 2 -- test {} = d",
     );
