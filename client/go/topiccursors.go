@@ -41,7 +41,7 @@ func (c *Client) TopicLag(ctx context.Context, name string) ([]GroupLag, error) 
 		}
 		group := GroupLag{Cursor: cursor}
 		for _, log := range logs {
-			behind := log.NextOffset - log.StartOffset
+			behind := lagWithoutCursor(log)
 			if info, exists := cursors[cursor][log.Name]; exists {
 				behind = info.BehindRecords
 			}
@@ -51,6 +51,18 @@ func (c *Client) TopicLag(ctx context.Context, name string) ([]GroupLag, error) 
 		groups = append(groups, group)
 	}
 	return groups, nil
+}
+
+// In a compacted topic's partition, this includes an estimate of the compacted records: one for each key, as far as the
+// offsets before the log's start allow.
+func lagWithoutCursor(log *pb.LogInfo) uint64 {
+	records := log.NextOffset - log.StartOffset
+	cleanup := log.GetTable().GetLimits().GetCleanup()
+	isTopic := attribute(log, attributeCompacts) != "" || attribute(log, attributePartitionOf) != ""
+	if !isTopic || cleanup.GetPolicy() == pb.CleanupPolicy_CLEANUP_POLICY_DELETE {
+		return records
+	}
+	return records + min(log.GetTable().GetKeys(), log.StartOffset-min(log.StartOffset, cleanup.GetFirstOffset()))
 }
 
 // A topic's partitions, and its cursors by name and then by log. An empty cursor selects all.

@@ -39,7 +39,8 @@ pub struct PartitionLag {
     pub index: u32,
     /// The group's cursor, unless it has none there yet.
     pub cursor: Option<CursorInfo>,
-    /// The number of unacknowledged records. Without a cursor, all of the partition's records count.
+    /// The number of unacknowledged records. Without a cursor, all of the partition's records count,
+    /// with an estimate of the compacted ones.
     pub records: u64,
 }
 
@@ -143,7 +144,7 @@ impl Topics {
         cursors.retain(|cursor| is_consumer(&cursor.name));
         Ok(Cursors {
             index: partition.index,
-            records: log.next_offset - log.start_offset,
+            records: log.lag_without_cursor(),
             named: cursors.into_iter().map(|cursor| (cursor.name.clone(), cursor)).collect(),
         })
     }

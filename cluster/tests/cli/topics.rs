@@ -77,6 +77,19 @@ fn a_topic_is_managed_as_a_whole() {
 }
 
 #[test]
+fn compacted_keys_count_as_lag_in_a_partition_without_the_cursor() {
+    let cluster = Cluster::of(1);
+    let ok = |line: &str| cluster.ok(&words(line));
+    ok("topic create t --partitions 2 --table");
+    for key in ["a", "b", "a"] {
+        ok(&format!("put t/1 {key} value"));
+    }
+    ok("log trim t/1 --before 3");
+    ok("cursor move t billing --to oldest");
+    assert_eq!(cluster.json(&words("topic lag t"))["consumer_groups"][0]["lag"], 2);
+}
+
+#[test]
 fn a_lost_partition_is_named_and_recreated_only_on_request() {
     let cluster = with_topic();
     let states = || column(&cluster.json(&words("topic describe t"))["partitions"], "/state");

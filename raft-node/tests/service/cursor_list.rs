@@ -151,6 +151,9 @@ async fn neither_a_page_nor_its_token_names_a_log_that_the_caller_may_not_view()
         };
         logs.set_cursor(by("root", request)).await.expect("the administrator");
     }
+    let hidden = wire::DescribeCursorsRequest { log: "orders/eu".to_owned(), ..Default::default() };
+    let refusal = logs.describe_cursors(by("app", hidden)).await.expect_err("it may only append");
+    assert_eq!(super::cluster::detail(&refusal).rule, "view:orders/eu");
     for (caller, token, expected) in
         [("root", "", "orders/eu"), ("app", "", "prices"), ("app", "orders/eu,a", "prices")]
     {

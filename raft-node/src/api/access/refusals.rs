@@ -5,9 +5,9 @@ use quorate_state_machine::access::{Action, PrincipalName};
 
 use super::{ApiError, Need, Table};
 
-pub(super) fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError {
+pub(super) fn not_allowed(principal: &str, (needed, log): &Need<'_>) -> ApiError {
     // Command lines before 0.10.0 turn this message into a rule to add, and only `read` exists at every format level.
-    let (action, narrower) = match action {
+    let (action, narrower) = match needed {
         Action::View => (Action::Read, "; for this call, the action view is enough"),
         action => (*action, ""),
     };
@@ -25,7 +25,7 @@ pub(super) fn not_allowed(principal: &str, (action, log): &Need<'_>) -> ApiError
     };
     let what = log.map_or_else(|| action.to_string(), on_log);
     ApiError::of(ErrorKind::NotAllowed, format!("no rule allows {principal:?} to {what}{narrower}"))
-        .with_missing_rule(principal, action, *log)
+        .with_missing_rule(principal, *needed, *log)
 }
 
 /// A delegate may use logs as any principal, but never gets a principal's power over the cluster.

@@ -138,7 +138,7 @@ async fn add_all(
             let is_copy = !log.mirror.is_empty() && !has_several_sites;
             let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
             let positions = found.iter().filter_map(|cursor| position(cursor, is_copy, now));
-            tally.add(log.group, topic, log.next_offset - log.start_offset, positions);
+            tally.add(log.group, topic, log.lag_without_cursor(), positions);
         }
         token = page.next_page;
         if token.is_none() {
