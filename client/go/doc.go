@@ -99,6 +99,7 @@
 //	topicreader, topictailer reading all partitions; following them
 //	topicscan, topiccursors  their rows, merged by key; their cursors
 //	search, topicwrite       which partitions have a key; writing to those
+//	versions                 whether a condition on an offset may mean another partition
 //	warnings                 calls that cover less than their topic
 //	schedule, scheduled      records for later; their stored form
 //	topicproducer            appending by key; partitioner maps keys to partitions

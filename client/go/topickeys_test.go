@@ -22,6 +22,7 @@ func TestKeysOfTopicsOnRealNodes(t *testing.T) {
 	runTopicTests(t, newRealCluster(t), currentLevel, map[string]func(topicTest){
 		"a-key-is-found-and-changed-wherever-it-is":   checkKeysAnywhere,
 		"the-newest-of-several-rows-wins":             checkSeveralRows,
+		"an-offset-of-another-partition-is-refused":   checkAmbiguousOffset,
 		"what-needs-one-log-is-refused":               checkWritesOfOneLog,
 		"a-lost-partition-never-proves-a-key-absent":  checkKeysOfLostPartition,
 		"compacted-records-reach-readers-and-workers": checkCompactedRecords,
@@ -119,6 +120,19 @@ func checkKeysAnywhere(t topicTest) {
 	t.expect(deleted.Rows, "2")
 	t.expect(t.get(users, "abc", "ada"), "[]")
 	t.expectWarnings(t.topic, 0)
+}
+
+func checkAmbiguousOffset(t topicTest) {
+	users := t.client.Table(t.topic)
+	t.put(users.Partition(0), "abc", "read")
+	_, err := users.Delete(t.ctx, "abc")
+	check(t, err)
+	t.put(users, "abc", "other")
+	_, err = users.Put(t.ctx, "abc", []byte("stale"), quorate.IfOffset("abc", 0))
+	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
+	t.put(users.Partition(3), "abc", "named", quorate.IfOffset("abc", 0))
+	// Partition 0 has only the key's deletion at this offset.
+	t.put(users, "abc", "last", quorate.IfOffset("abc", 1))
 }
 
 func checkSeveralRows(t topicTest) {

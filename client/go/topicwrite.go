@@ -72,6 +72,11 @@ func (t *Table) route(ctx context.Context, part AppendPart) ([]AppendPart, *Erro
 	if err != nil {
 		return nil, err
 	}
+	for _, condition := range part.If {
+		if err := s.checkUnambiguous(ctx, t.client, condition); err != nil {
+			return nil, err
+		}
+	}
 	var targets []AppendPart
 	for _, index := range indexes {
 		incarnation, err := s.incarnationOf(ctx, t.client, index)

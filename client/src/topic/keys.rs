@@ -397,6 +397,9 @@ impl Topics {
             if needs_proof {
                 search.check_complete().map_err(|error| change.refusal(topic, error))?;
             }
+            if let Some(Expect::Offset(offset)) = change.expect {
+                self.check_unambiguous(topic, &search, &change.key, offset).await?;
+            }
             let holders: Vec<u32> =
                 search.rows_of(&change.key).iter().rev().map(|held| held.partition.index).collect();
             let indexes = match holders[..] {

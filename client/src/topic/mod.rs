@@ -32,6 +32,7 @@
 //! | `producer`, `append`, `assignment`, `available` | producing by key; the single calls of workers; their lookup |
 //! | `partitioner`, `keys` | where a key is sent; where its rows are |
 //! | `read`, `tail`, `scan`, `rewind`; `start` | calls on all partitions; where they begin in each |
+//! | `versions` | whether a condition on an offset may mean another partition |
 //! | `growth` | the earlier numbers of partitions, for appends that are repeated |
 
 mod append;
@@ -65,6 +66,7 @@ mod scan_pages;
 pub mod settings;
 mod start;
 mod tail;
+mod versions;
 
 pub use assignment::{Assignment, Candidate};
 pub(crate) use available::REFRESH_INTERVAL;

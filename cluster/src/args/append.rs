@@ -201,7 +201,8 @@ fn parse_due_time(text: &str) -> Result<SystemTime, String> {
     if !has_date && !is_number {
         return Err(expected());
     }
-    let ms = moment::parse(text)?.ms;
+    // The parser's own errors suggest the forms that are refused above.
+    let ms = moment::parse(text).map_err(|_| expected())?.ms;
     let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms));
     time.filter(|_| has_date || ms >= quorate_units::moment::PLAUSIBLE_FROM_MS).ok_or_else(expected)
 }

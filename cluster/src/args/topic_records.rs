@@ -103,8 +103,9 @@ pub struct TopicTailArgs {
     /// Continue after records that were trimmed before they could be read, and report them on stderr
     #[arg(long)]
     pub skip_trimmed: bool,
-    /// How fresh the nodes must prove their data to be, as for quorate tail
-    #[arg(long, value_name = "LEVEL", default_value = "eventual", value_parser = parse_consistency)]
+    /// How fresh the nodes must prove their data to be, as for quorate tail. With eventual, a
+    /// partition without a majority is no error
+    #[arg(long, value_name = "LEVEL", default_value = "log", value_parser = parse_consistency)]
     pub consistency: Consistency,
 }
 

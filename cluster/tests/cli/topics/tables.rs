@@ -81,6 +81,19 @@ fn what_one_partition_cannot_do_alone_is_refused_without_effect() {
 }
 
 #[test]
+fn an_offset_from_another_partition_does_not_match_by_chance() {
+    let cluster = with_table();
+    let ok = |line: &str| cluster.ok(&words(line));
+    ok("put t abc read --partition 0");
+    ok("delete-key t abc");
+    ok("put t abc other");
+    assert!(cluster.fails(&words("put t abc stale --if-offset 0"), 1).contains("ambiguous"));
+    ok("put t abc named --if-offset 0 --partition 3");
+    // Partition 0 has only the key's deletion at this offset.
+    ok("put t abc last --if-offset 1");
+}
+
+#[test]
 fn only_calls_that_may_mean_the_topic_warn_and_only_once() {
     let cluster = with_table();
     let notices = Arc::new(Mutex::new(Vec::new()));

@@ -1,0 +1,59 @@
+package quorate
+
+import (
+	"context"
+	"errors"
+)
+
+// A row's offset counts within its partition. So a condition on that offset may come from a row in another partition,
+// which was deleted before the key was stored again. The rule is that of client/src/topic/versions.rs.
+
+// Checks that only one partition has had a row at the condition's offset, as far as their logs reach back. All
+// partitions have answered the search.
+func (s search) checkUnambiguous(ctx context.Context, client *Client, condition KeyCondition) *Error {
+	rows := s.rows[condition.Key]
+	// Otherwise the condition fails, or names no offset.
+	if condition.Offset == nil || len(rows) != 1 || rows[0].Offset != *condition.Offset {
+		return nil
+	}
+	holder := rows[0].partition
+	offset := *condition.Offset
+	name := s.topic.first.Name
+	return forPartitions(0, s.topic.partitions, func(index int) *Error {
+		if index == holder {
+			return nil
+		}
+		hadRow, err := s.hadRow(ctx, client, index, condition.Key, offset)
+		if err != nil {
+			return asError(err).within("nothing was written, because partition %d of %q can't be read", index, name)
+		}
+		if hadRow {
+			return newError(ErrInvalid, "the key has had a row at offset %d in the partitions %d and %d of %q, so the "+
+				"condition is ambiguous; nothing was written. Use Table.Partition", offset, index, holder, name)
+		}
+		return nil
+	})
+}
+
+// Reports whether the record at this offset of a partition has set the key.
+func (s search) hadRow(ctx context.Context, client *Client, index int, key string, offset uint64) (bool, error) {
+	header := headerFromWire(s.answers[index].Header)
+	if offset < header.StartOffset || offset >= header.NextOffset {
+		return false, nil
+	}
+	reader, err := client.AsLogs().Read(ctx, s.topic.logName(index), ReadOptions{
+		From:        FromOffset(offset),
+		MaxRecords:  1,
+		Incarnation: header.Incarnation,
+		Consistency: Consistency{Level: Eventual, Bookmark: header.Bookmark()},
+	})
+	var record ReadRecord
+	if err == nil {
+		defer reader.Close()
+		record, err = reader.Next(ctx)
+	}
+	if errors.Is(err, ErrTrimmed) {
+		return false, nil
+	}
+	return err == nil && !record.Deleted && string(record.Key) == key, err
+}
