@@ -7,13 +7,12 @@ use futures::{FutureExt, StreamExt, stream};
 
 use super::{
     Schedule, When, row,
-    tables::{CONCURRENCY, Found, is_gone},
+    tables::{CONCURRENCY, is_gone},
 };
 use crate::{
     AppendOptions, Consistency, ProducerId,
     batch::{Batch, BatchBuilder, Record, RecordDetails, Records},
     errors::{Effect, Error, ErrorKind, Result},
-    table::Table,
     topic::{Topic, partition_for},
 };
 
@@ -122,10 +121,10 @@ impl Schedule {
     pub async fn cancel(&self, id: impl Into<Bytes>) -> Result<bool> {
         let id = id.into();
         row::check_id(&id)?;
-        let schedules = self.find_all().boxed().await?;
+        let partitions = self.partitions().boxed().await?;
         // A repeated call has to reach the log's memory of the first one, although the row is gone.
-        let looks_first = schedules.len() > 1 && self.producer_id.is_none();
-        self.remove(schedules, &id, looks_first).boxed().await
+        let looks_first = partitions > 1 && self.producer_id.is_none();
+        self.remove((0..partitions).collect(), &id, looks_first).boxed().await
     }
 
     fn options(&self) -> AppendOptions {
@@ -152,8 +151,7 @@ impl Schedule {
         let others = (0..topic.partitions).filter(|partition| *partition != written_to).collect();
         // The producer id belongs to the write.
         let plain = Self { producer_id: None, ..self.clone() };
-        let removed = async { plain.remove(plain.find_among(others).await?, id, true).await };
-        removed.await.map(drop).map_err(|error| {
+        plain.remove(others, id, true).await.map(drop).map_err(|error| {
             let message = format!(
                 "the record was scheduled, but an earlier one with its id may still wait: {}",
                 error.message()
@@ -162,26 +160,24 @@ impl Schedule {
         })
     }
 
-    /// Returns whether any of the schedules had the row.
-    async fn remove(&self, schedules: Vec<Found>, id: &Bytes, looks_first: bool) -> Result<bool> {
-        let remove = |Found { partition, table }| async move {
-            let removed = self.remove_from(&table, id, looks_first).await;
+    /// Returns whether any of the partitions had the row. One that is down matters only if none had.
+    async fn remove(&self, partitions: Vec<u32>, id: &Bytes, looks_first: bool) -> Result<bool> {
+        let remove = |partition| async move {
+            let removed = self.remove_from(partition, id, looks_first).await;
             removed.map_err(|error| self.about(partition, error))
         };
         let results: Vec<Result<bool>> =
-            stream::iter(schedules).map(remove).buffered(CONCURRENCY).collect().await;
-        let has_removed = results.iter().any(|result| matches!(result, Ok(true)));
-        let is_uncertain = |error: &Error| error.effect() != Effect::None;
-        let errors = results.into_iter().filter_map(Result::err);
-        match errors.max_by_key(is_uncertain) {
-            None => Ok(has_removed),
-            Some(error) if has_removed => Err(error.with_effect(Effect::Unknown)),
-            Some(error) => Err(error),
+            stream::iter(partitions).map(remove).buffer_unordered(CONCURRENCY).collect().await;
+        if results.iter().any(|result| matches!(result, Ok(true))) {
+            return Ok(true);
         }
+        let is_uncertain = |error: &Error| error.effect() != Effect::None;
+        results.into_iter().filter_map(Result::err).max_by_key(is_uncertain).map_or(Ok(false), Err)
     }
 
-    async fn remove_from(&self, table: &Table, id: &Bytes, looks_first: bool) -> Result<bool> {
+    async fn remove_from(&self, partition: u32, id: &Bytes, looks_first: bool) -> Result<bool> {
         let removed = async {
+            let Some(table) = self.find(partition).await? else { return Ok(false) };
             let current = Consistency::linearizable();
             if looks_first && table.get(id.clone(), &current).await?.row.is_none() {
                 return Ok(false);

@@ -3,10 +3,7 @@
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 
-use super::{
-    Schedule, Scheduled,
-    tables::{CONCURRENCY, Found},
-};
+use super::{Schedule, Scheduled, tables::CONCURRENCY};
 use crate::{Consistency, errors::Result};
 
 /// A part of the waiting records; from [`Schedule::list_from`].
@@ -51,22 +48,29 @@ impl Schedule {
 
     /// Takes up to `max_rows` from each partition.
     async fn read(&self, from_id: Bytes, max_rows: Option<u64>) -> Result<Vec<Scheduled>> {
-        let read = |Found { partition, table }| {
-            let mut scan =
-                table.scan().from_key(from_id.clone()).consistency(Consistency::linearizable());
-            if let Some(rows) = max_rows {
-                scan = scan.max_rows(rows);
-            }
-            async move {
-                let rows = async { scan.open().await?.collect().await };
-                let rows = rows.await.map_err(|error| self.about(partition, error))?;
-                let records = rows.into_iter().map(|row| Scheduled::of(row, partition));
-                Result::Ok(records.collect::<Vec<_>>())
-            }
+        let from_id = &from_id;
+        let read = |partition| async move {
+            let records = self.read_partition(partition, from_id, max_rows).await;
+            records.map_err(|error| self.about(partition, error))
         };
-        let parts = stream::iter(self.find_all().await?).map(read).buffered(CONCURRENCY);
+        let parts = stream::iter(0..self.partitions().await?).map(read).buffered(CONCURRENCY);
         let mut records: Vec<Scheduled> = parts.try_concat().await?;
         records.sort_by(|a, b| a.id.cmp(&b.id));
         Ok(records)
+    }
+
+    async fn read_partition(
+        &self,
+        partition: u32,
+        from_id: &Bytes,
+        max_rows: Option<u64>,
+    ) -> Result<Vec<Scheduled>> {
+        let Some(table) = self.find(partition).await? else { return Ok(Vec::new()) };
+        let mut scan = table.scan().from_key(from_id.clone());
+        if let Some(rows) = max_rows {
+            scan = scan.max_rows(rows);
+        }
+        let rows = scan.consistency(Consistency::linearizable()).open().await?.collect().await?;
+        Ok(rows.into_iter().map(|row| Scheduled::of(row, partition)).collect())
     }
 }

@@ -1,6 +1,5 @@
 //! Finds and creates the schedules of a log's partitions.
 
-use futures::{StreamExt, stream};
 use quorate_proto::{schedules, v1 as wire};
 
 use super::Schedule;
@@ -14,14 +13,6 @@ use crate::{
 /// Partitions that are asked at the same time.
 pub(super) const CONCURRENCY: usize = 32;
 
-/// The schedule of one partition.
-pub(super) struct Found {
-    pub partition: u32,
-    /// Pinned to the incarnation that is known to be a schedule. In another table, the rows would
-    /// expire without being delivered.
-    pub table: Table,
-}
-
 /// Whether a schedule was deleted after it was found. An empty one is deleted with its log.
 pub(super) fn is_gone(error: &Error) -> bool {
     matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::LogRecreated)
@@ -29,7 +20,8 @@ pub(super) fn is_gone(error: &Error) -> bool {
 
 impl Schedule {
     pub(super) async fn topic(&self) -> Result<Topic> {
-        self.client.topics().find(&self.log).await.map_err(TopicError::into_error)
+        let found = self.client.topics().find(&self.log).await;
+        found.map_err(|error| self.about(0, error.into_error()))
     }
 
     fn name_of(&self, partition: u32) -> Result<String> {
@@ -42,11 +34,13 @@ impl Schedule {
         })
     }
 
+    /// Only this incarnation is known to be a schedule. In another table, the rows would expire
+    /// without being delivered.
     fn pinned(&self, log: &LogInfo) -> Option<Table> {
         log.schedule_target().map(|_| self.client.table(&log.name).incarnation(log.incarnation))
     }
 
-    async fn find(&self, partition: u32) -> Result<Option<Table>> {
+    pub(super) async fn find(&self, partition: u32) -> Result<Option<Table>> {
         let name = self.name_of(partition)?;
         match self.client.describe_log(&name, &Consistency::linearizable()).await {
             Ok((log, _)) => Ok(self.pinned(&log)),
@@ -55,36 +49,34 @@ impl Schedule {
         }
     }
 
-    /// The schedules that these partitions have, in their order.
-    pub(super) async fn find_among(&self, partitions: Vec<u32>) -> Result<Vec<Found>> {
-        let find = |partition| async move { (partition, self.find(partition).await) };
-        let mut answers = stream::iter(partitions).map(find).buffered(CONCURRENCY);
-        let mut found = Vec::new();
-        while let Some((partition, table)) = answers.next().await {
-            let table = table.map_err(|error| self.about(partition, error))?;
-            found.extend(table.map(|table| Found { partition, table }));
-        }
-        Ok(found)
-    }
-
-    /// All schedules of the log or topic. A restore can bring back a schedule without its log.
-    pub(super) async fn find_all(&self) -> Result<Vec<Found>> {
+    /// How many partitions can have a schedule. A restore can bring back a schedule without its log.
+    pub(super) async fn partitions(&self) -> Result<u32> {
         match self.topic().await {
-            Ok(topic) => self.find_among((0..topic.partitions).collect()).await,
+            Ok(topic) => Ok(topic.partitions),
             Err(error) if error.kind() == ErrorKind::LogNotFound => {
-                let found = self.find_among(vec![0]).await?;
-                if found.is_empty() { Err(error) } else { Ok(found) }
+                self.find(0).await?.map(|_| 1).ok_or(error)
             }
             Err(error) => Err(error),
         }
     }
 
-    /// Names the partition in an error, unless it is the first.
+    /// Names the partition in an error, unless it is the first. A refusal lists all rules, because
+    /// the cluster names only the first one that is missing.
     pub(super) fn about(&self, partition: u32, error: Error) -> Error {
-        if partition == 0 {
-            return error;
+        let mut message = error.message().to_owned();
+        if partition > 0 {
+            message = format!("partition {partition} of {}: {message}", self.log);
         }
-        let message = format!("partition {partition} of {}: {}", self.log, error.message());
+        if error.kind() == ErrorKind::NotAllowed
+            && let Ok(first) = self.name_of(0)
+            && let Ok(second) = self.name_of(1)
+            && let Some((stem, _)) = second.rsplit_once('/')
+        {
+            message += &format!(
+                ". Scheduled records need append,read on {first}, and in a topic also on {stem}/*. \
+                 The first one also needs create on those, and append,configure on the log or topic"
+            );
+        }
         error.with_message(message)
     }
 

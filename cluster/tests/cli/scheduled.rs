@@ -77,6 +77,24 @@ fn a_topic_keeps_one_record_of_an_id_and_is_not_deleted_while_it_waits() {
 }
 
 #[test]
+fn a_lost_partition_is_restored_with_its_schedule_and_the_others_keep_theirs() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&words("topic create t --partitions 3"));
+    for (log, id) in [("t/1", "cancelled"), ("t/2", "lost")] {
+        schedule(&cluster, &format!("{log} --after 1d --id {id}"), "x\n");
+    }
+    let archive = cluster.path("archive").display().to_string();
+    cluster.ok(&["archive", "run", "--once", "--to", &archive]);
+    cluster.ok(&words("delete-key t cancelled --scheduled"));
+    for log in ["{t/2}-later", "t/2"] {
+        cluster.ok(&["log", "delete", log, "--yes"]);
+    }
+    cluster.ok(&["restore", "--from", &archive, "--logs", "t", "--yes"]);
+    let ids: Vec<Value> = waiting(&cluster, "t").iter().map(|it| it["id"].clone()).collect();
+    assert_eq!(ids, ["lost"]);
+}
+
+#[test]
 fn a_full_log_raises_an_alarm_and_gets_its_records_after_a_restart() {
     let mut cluster = Cluster::of(1);
     cluster.ok(&words("log create jobs --max-records 1 --refuse-when-full"));

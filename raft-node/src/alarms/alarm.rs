@@ -101,7 +101,7 @@ alarms! {
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";
     ScheduleBlocked: "schedule_blocked" false 5
         "Scheduled records are due, but their log is full, missing, fenced or read-only, or its owner has reached a storage quota. They stay in their schedule."
-        "`quorate status` names the schedule and the cause. Delivery resumes when the log accepts appends. To discard the records, delete the schedule.";
+        "Make space in the log, or restore it; delivery then resumes. A fenced log never takes them: list them with `quorate scan LOG --scheduled`, and delete the schedule.";
     LinkBehind: "link_behind" false 0
         "A mirror's copies are older than its link allows, or their age has been unknown for that long; a source has had no contact with its mirror for that long, or refuses appends because its mirror is behind; or a site was promoted by force, and the other has not rejoined."
         "Run `quorate mirror status`. If the mirror is behind, start its runner or repair the network between the sites. After a forced promotion, run `quorate mirror rejoin LINK --from OTHER_PROFILE --save-lost DIR`.";

@@ -12,6 +12,7 @@ use quorate_kit::{
         source::Source,
     },
     output::{json_text, records::escaped, units},
+    shell,
 };
 use serde_json::json;
 
@@ -23,18 +24,20 @@ use super::{
 /// Small enough that a batch still fits when each of its records has got an id and a time.
 const BATCH_RECORDS: u32 = 4096;
 
-/// Says how much of the input a failed run has scheduled.
-fn explain(failure: Failure, scheduled: u64, is_uncertain: bool) -> Failure {
-    if scheduled == 0 && !is_uncertain {
-        return failure;
-    }
-    let next = if is_uncertain { ", and some of the next ones may be" } else { "" };
-    failure.at(format!("the first {} records are scheduled{next}", units::grouped(scheduled))).advise(
-        "list them with `quorate scan LOG --scheduled`, and schedule only the rest of the input",
-    )
-}
-
 impl Run<'_> {
+    /// Says how much of the input a failed run has scheduled.
+    fn explain_scheduled(&self, failure: Failure, scheduled: u64, is_uncertain: bool) -> Failure {
+        if scheduled == 0 && !is_uncertain {
+            return failure;
+        }
+        let next = if is_uncertain { ", and some of the next ones may be" } else { "" };
+        let done = format!("the first {} records are scheduled{next}", units::grouped(scheduled));
+        failure.at(done).advise(format!(
+            "list them with `quorate scan --scheduled {}`, and schedule only the rest of the input",
+            shell::operand(&self.args.log)
+        ))
+    }
+
     /// Schedules each record of the input, and prints its id.
     pub(super) async fn schedule(&self, when: When, source: Source) -> Result<(), Failure> {
         let name = source.name.clone();
@@ -53,10 +56,11 @@ impl Run<'_> {
         loop {
             let next = tokio::select! {
                 next = queue.recv() => next.transpose(),
-                interrupted = &mut signal => return Err(explain(interrupted, scheduled, false)),
+                why = &mut signal => return Err(self.explain_scheduled(why, scheduled, false)),
             };
-            let unreadable =
-                |error| explain(Stop::input(&error, &name).into_failure(), scheduled, false);
+            let unreadable = |error| {
+                self.explain_scheduled(Stop::input(&error, &name).into_failure(), scheduled, false)
+            };
             let next = next.map_err(unreadable)?;
             next.iter().flat_map(|batch| &batch.notices).for_each(|notice| self.notice(notice));
             let batch = match (next, &self.args.id) {
@@ -76,11 +80,11 @@ impl Run<'_> {
             };
             let ids = tokio::select! {
                 ids = self.send(&schedule, &batch.batch, when) => ids,
-                interrupted = &mut signal => return Err(explain(interrupted, scheduled, true)),
+                why = &mut signal => return Err(self.explain_scheduled(why, scheduled, true)),
             };
             let ids = ids.map_err(|error| {
                 let is_uncertain = error.effect() == Effect::Unknown && self.args.id.is_none();
-                explain(error.into(), scheduled, is_uncertain)
+                self.explain_scheduled(error.into(), scheduled, is_uncertain)
             })?;
             scheduled += ids.len() as u64;
             self.output.print(&ids.iter().map(|id| self.line(id)).collect::<String>())?;

@@ -85,6 +85,10 @@ async fn confirm_expiry(
     yes: bool,
     output: Output,
 ) -> Result<(), Failure> {
+    if let Some(target) = log.schedule_target() {
+        output.note(&format!("the records that are due are appended to {target} at once"));
+        return Ok(());
+    }
     let rows = match overdue::rows(client, log, units::now_ms()).await {
         Ok(rows) => rows,
         // Changing a table's limits needs no permission to read it.

@@ -81,7 +81,8 @@ pub(super) fn check_not_displaced(
     )))
 }
 
-/// Of a topic that has lost partitions in the target, leaves out those that the target still has.
+/// Of a topic that has lost partitions in the target, leaves out those that the target still has,
+/// and their schedules.
 pub(super) fn skip_surviving(
     logs: &mut Vec<Log>,
     existing: &BTreeMap<String, LogInfo>,
@@ -125,7 +126,10 @@ pub(super) fn skip_surviving(
             names::some_of(&kept)
         ));
     }
-    logs.retain(|log| !stays(log));
+    // An archived schedule would deliver records that the living partition has got already.
+    let staying: BTreeSet<String> =
+        logs.iter().filter(|log| stays(log)).map(|log| log.info.name.clone()).collect();
+    logs.retain(|log| !staying.contains(log.info.schedule_target().unwrap_or(&log.info.name)));
     Ok(())
 }
 
