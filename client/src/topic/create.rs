@@ -149,7 +149,7 @@ impl Topics {
                 let id = topic.id.or_else(|| Some(Uuid::new_v4()));
                 let created = if topic.creating { topic.created } else { from };
                 let larger = Topic { id, partitions: count, created, creating: true, ..topic };
-                if let Some(stored) = logs::store(client, &larger).await? {
+                if let Some(stored) = logs::store(client, &larger.grown_from(from)).await? {
                     return self.finish(&stored).await.map(|()| grown);
                 }
             }
