@@ -232,10 +232,11 @@ fn retention_is_that_of_the_logs(Site { a, b, logs, cluster, .. }: &mut Site) {
     assert_eq!(a.alter("r", &[("max.message.bytes", SET, "99")]), Ok(()));
     assert_eq!(a.produce("r", 1), Err(MessageTooLarge));
     assert_eq!(logs.retention("r"), [(Some(3_600_000), None), (None, Some(1))]);
-    assert_eq!(
-        a.alter("r", &[(RETENTION, SET, "3600000"), ("max.message.bytes", DELETE, "")]),
-        Ok(())
-    );
+    // The partitions differ in both limits, so a change has to name both.
+    let mut edits = vec![(RETENTION, SET, "3600000"), ("max.message.bytes", DELETE, "")];
+    assert_eq!(a.alter("r", &edits), Err(InvalidConfig));
+    edits.push(("retention.bytes", DELETE, ""));
+    assert_eq!(a.alter("r", &edits), Ok(()));
     assert_eq!((a.grow("r", 3), a.produce("r", 1)), (Ok(()), Ok(0)));
     assert_eq!(logs.retention("r"), [(Some(3_600_000), None); 3]);
 
