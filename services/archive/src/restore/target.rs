@@ -70,7 +70,8 @@ impl Target {
         let topics = args.logs.iter().flat_map(|pattern| patterns::may_divide(pattern));
         stems.extend(topics.map(|topic| format!("{}{topic}", args.prefix())));
         // The schedule of a log without a tag begins with a brace.
-        let schedules = stems.iter().map(|stem| format!("{{{stem}"));
+        let untagged = stems.iter().filter(|stem| !stem.contains('}'));
+        let schedules = untagged.map(|stem| format!("{{{stem}"));
         stems.extend(schedules.filter(|stem| names::is_valid(stem)).collect::<Vec<_>>());
         stems.sort_unstable();
         stems.dedup_by(|stem, shorter| stem.starts_with(shorter.as_str()));
