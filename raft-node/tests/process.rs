@@ -307,7 +307,7 @@ fn the_allocator_has_the_settings_of_the_node() {
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let said = String::from_utf8_lossy(&output.stderr);
-    for setting in ["opt.oversize_threshold: 0\n", "opt.dirty_decay_ms: 30000 "] {
+    for setting in ["opt.oversize_threshold: 0\n", "opt.dirty_decay_ms: 2000 "] {
         assert!(said.contains(setting), "no {setting:?} in:\n{said}");
     }
 }

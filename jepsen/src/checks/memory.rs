@@ -35,7 +35,7 @@ impl Allowance {
             + setting("log.cache_mb", 32)
             + setting("reads.cache_mb", 32)
             + setting("state.block_cache_mb", 64);
-        let per_group = 4 * setting("state.memtable_mb", 64) + 2 + 30;
+        let per_group = 4 * setting("state.memtable_mb", 32) + 2 + 30;
         // Half of that is for a stream that isn't read.
         let kib_per_connection = 1024;
         Self { mib: shared + groups * per_group + 8 * nodes, kib_per_connection }
@@ -119,10 +119,10 @@ mod tests {
     fn a_nodes_limit_follows_its_settings_and_connections() {
         let mib = |settings: &Settings| Allowance::of_node(settings, 1, 3).mib;
         let installed = Settings { install: Install::Secured, ..Settings::default() };
-        assert_eq!(mib(&installed), 760);
+        assert_eq!(mib(&installed), 632);
         // The configuration files of the suite have smaller caches and memtables.
         let mut settings = Settings::default();
-        assert_eq!(mib(&settings), 760 - 16 - 48 - 4 * 56);
+        assert_eq!(mib(&settings), 632 - 16 - 48 - 4 * 24);
         settings.set = vec!["state.memtable_mb=64".into(), "state.memtable_mb=4".into()];
         assert_eq!(mib(&settings), 456);
         assert_eq!(Allowance::of_node(&settings, 1, 3).limit_mib(100), 456 + 100 + MARGIN_MIB);

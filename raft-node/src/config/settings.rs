@@ -265,7 +265,7 @@ pub struct State {
 impl Default for State {
     fn default() -> Self {
         Self {
-            memtable_mb: 64,
+            memtable_mb: 32,
             block_cache_mb: 64,
             compression: Compression::None,
             pack_batches: true,
