@@ -92,9 +92,6 @@ impl Call {
         let notes = self.query.iter().filter_map(|(name, text)| {
             let warning = match name.as_str() {
                 "since" => since_warning(text),
-                "at" => number(text).ok().filter(|ms| *ms < PLAUSIBLE_FROM_MS).map(|ms: u64| {
-                    format!("{ms} is read as milliseconds since 1970, so the record is due")
-                }),
                 name if DURATIONS.contains(&name) => quorate_units::duration::warning(text),
                 _ => None,
             };

@@ -143,7 +143,10 @@ impl Content {
             Some(_) => Err(Problem::invalid("this request takes only one record")),
             None => Ok(()),
         })?;
-        only.ok_or_else(|| Problem::invalid(NO_RECORD))
+        let only = only.ok_or_else(|| Problem::invalid(NO_RECORD))?;
+        // A batch checks the limits of a record.
+        only.clone().push_to(&mut BatchBuilder::new()).map_err(|error| refused(&error))?;
+        Ok(only)
     }
 
     fn each(

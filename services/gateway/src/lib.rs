@@ -313,7 +313,8 @@ impl App {
             caller.authenticate().await?;
         }
         let input = Input { client: &caller.client, call: &call, headers, upload, stopping };
-        let mut answer = handler(input).await?;
+        let answer = handler(input).await;
+        let mut answer = answer.map_err(|problem| problem.for_request(operation, &call))?;
         if let Some(note) = call.note() {
             answer.headers_mut().insert(names::NOTE, note);
         }

@@ -10,6 +10,13 @@ use quorate_kit::{detail::Detail, exit::Exit, output::json_text, sdk};
 use quorate_proto::{refusals::Refusal, v1 as wire};
 use serde::Serialize;
 
+use super::{
+    call::{Call, number},
+    operations::Operation,
+};
+
+const TRY_AGAIN: &str = "try again; if it persists, quorate status shows which nodes answer";
+
 /// The advice about a partition that is lost.
 pub const OTHERS_WORK: &str = "the other partitions still work";
 
@@ -127,6 +134,24 @@ impl Problem {
     #[must_use]
     pub fn advise(self, advice: impl Into<String>) -> Self {
         Self { advice: Some(advice.into()), ..self }
+    }
+
+    /// Replaces the usual advice if this request could not follow it.
+    #[must_use]
+    pub fn for_request(self, operation: &Operation, call: &Call) -> Self {
+        let kind = self.error.kind();
+        if self.advice.as_deref() != advice(kind) {
+            return self;
+        }
+        let takes_staleness = operation.query.contains(&"max_staleness");
+        let partition = call.query("partition", number::<u32>).ok().flatten();
+        match kind {
+            ErrorKind::TooStale | ErrorKind::Deadline if !takes_staleness => self.advise(TRY_AGAIN),
+            ErrorKind::LogNotFound if partition.is_some_and(|index| index > 0) => {
+                self.advise("GET /v1/topics/NAME shows which partitions the topic has")
+            }
+            _ => self,
+        }
     }
 
     /// For a request that may not be sent twice. Programs retry automatically after 429
@@ -275,9 +300,7 @@ fn advice(kind: ErrorKind) -> Option<&'static str> {
         K::OutOfRange => {
             "the log ends at next_offset; to wait for new records, start there, with wait=30s or with tail"
         }
-        K::Unavailable | K::NotLeader | K::ShuttingDown => {
-            "try again; if it persists, quorate status shows which nodes answer"
-        }
+        K::Unavailable | K::NotLeader | K::ShuttingDown => TRY_AGAIN,
         K::ResourceExhausted => "try again after retry_after_ms",
         K::TooStale | K::Deadline => "try again, or accept an older answer with max_staleness",
         K::BadPosition => "leave out Quorate-Position, or the bookmark",

@@ -8,6 +8,7 @@ use quorate_client::{
     schedule::{Schedule, Scheduled, When},
 };
 use quorate_kit::{input::record::InputRecord, output::units};
+use quorate_units::moment::PLAUSIBLE_FROM_MS;
 use serde_json::{Value, json};
 
 use super::{
@@ -42,18 +43,18 @@ fn for_change(client: &Client, call: &Call) -> Result<(Schedule, bool), Problem>
     })
 }
 
-/// A time for `at`. An age would be in the past, and deliver the record at once.
+/// A time for `at`. An age or Unix seconds would be in the past, and deliver the record at once.
 fn due_time(text: &str) -> Result<SystemTime, &'static str> {
     let is_date = text.get(4..5) == Some("-");
-    let is_unix_ms = number::<u64>(text).is_ok();
+    // A smaller number is in the past in either unit.
+    let seconds = PLAUSIBLE_FROM_MS / 1000..PLAUSIBLE_FROM_MS;
+    let is_unix_ms = number::<u64>(text).is_ok_and(|ms| !seconds.contains(&ms));
     match read::time(text) {
         Ok(ms) if is_date || is_unix_ms => {
             SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms)).ok_or("it is too late")
         }
-        _ => Err(
-            "it must be Unix milliseconds, or a time with its zone (2027-11-21T08:30:00Z); for a \
-             delay, use after",
-        ),
+        _ => Err("it must be Unix milliseconds (not seconds), or a time with its zone \
+             (2027-11-21T08:30:00Z); for a delay, use after"),
     }
 }
 
@@ -62,6 +63,9 @@ fn due_time(text: &str) -> Result<SystemTime, &'static str> {
 /// # Errors
 /// The request is malformed, or the cluster refuses it.
 async fn add(Input { client, call, headers, upload, .. }: Input<'_>) -> Result<Response, Problem> {
+    let content = append::content(call, headers)?;
+    let body = upload.read(content.limit()).await?;
+    let InputRecord { record, details } = blocking(move || content.record(body)).await?;
     let delay = call.query("after", units::parse_duration_or_zero)?;
     let when = match (delay, call.query("at", due_time)?) {
         (Some(delay), None) => When::After(delay),
@@ -70,9 +74,6 @@ async fn add(Input { client, call, headers, upload, .. }: Input<'_>) -> Result<R
     };
     let id = call.bytes("id")?;
     let (schedule, repeatable) = for_change(client, call)?;
-    let content = append::content(call, headers)?;
-    let body = upload.read(content.limit()).await?;
-    let InputRecord { record, details } = blocking(move || content.record(body)).await?;
     let id = schedule.append_detailed(record, &details, when, id).await;
     let id = id.map_err(|error| Problem::of_append(error, repeatable))?;
     Ok(answers::json(&with_id(&id)))
@@ -121,12 +122,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_due_time_is_never_taken_for_an_age() {
+    fn a_due_time_is_never_taken_for_an_age_or_for_seconds() {
         let due = SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000);
         for text in ["1800000000000", "2027-01-15T08:00:00Z", "2027-01-15T09:00:00 01:00"] {
             assert_eq!(due_time(text), Ok(due), "{text}");
         }
-        for wrong in ["", "10m", "3d ago", "yesterday", "2027-01-15T08:00:00"] {
+        for wrong in ["", "10m", "3d ago", "yesterday", "1900000000", "2027-01-15T08:00:00"] {
             assert!(due_time(wrong).is_err(), "{wrong}");
         }
     }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::client::Gateway;
+use super::client::{Answer, Gateway};
 use crate::cluster::Cluster;
 
 const TOPIC: &str = "/v1/topics/users";
@@ -48,6 +48,9 @@ fn pages_of_a_topic_have_each_record_row_and_cursor_once() {
         gateway.get(&format!("{TOPIC}/{wrong}")).with(400);
     }
 
+    let beyond = gateway.get("/v1/logs/users/row?key=cy&partition=9").with(404);
+    assert_eq!(beyond["advice"], "GET /v1/topics/NAME shows which partitions the topic has");
+
     let rewound = send(&gateway, "PUT", &format!("{TOPIC}/cursors/c"), &json!({"to": "end"}));
     assert_eq!(rewound["partitions"][1], json!({"partition": 1, "offset": 1}));
     assert_eq!(paged(&gateway, "/v1/cursors?topic=users&", "cursors", "log"), ["users", "users/1"]);
@@ -63,11 +66,36 @@ fn an_answer_says_what_it_leaves_out_and_a_topics_worker_gets_the_compacted_reco
     assert_eq!(read.header("quorate-skips-compacted"), Some("true"));
     assert_eq!(gateway.get("/v1/logs/users/row?key=cy").header("quorate-partitions"), None);
 
-    send(&gateway, "PUT", "/v1/logs/users%2F1/cursors/c", &json!({"to": "end"}));
+    gateway.send("PUT", "/v1/logs/users%2F1/cursors/c", &[], br#"{"to": "end"}"#).with(201);
     let claim = json!({"member": format!("{:032x}", 1), "wait_ms": 30_000});
     let page = send(&gateway, "POST", &format!("{TOPIC}/cursors/c/claims"), &claim)["page"].take();
     assert_eq!([&page["records"][0]["offset"], &page["records"][1]["offset"]], [1, 2]);
     assert_eq!(page["missed"], Value::Null);
+}
+
+#[test]
+fn an_etag_does_not_match_the_same_offset_in_another_partition() {
+    let cluster = Cluster::another(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["topic", "create", "users", "--partitions", "2", "--table"]);
+    let row = "/v1/logs/users/row?key=ada";
+    let tag_of = |answer: Answer| answer.header("etag").expect("a tag").to_owned();
+    let put_if = |tag: &str| gateway.send("PUT", row, &[("if-match", tag)], b"changed");
+    let misplaced = tag_of(gateway.send("PUT", &format!("{row}&partition=0"), &[], b"first"));
+    assert_eq!(tag_of(gateway.get(row)), misplaced);
+    gateway.send("DELETE", row, &[], b"").with(200);
+    let moved = tag_of(gateway.send("PUT", row, &[], b"second"));
+    assert_eq!(tag_of(gateway.get(row)), moved);
+
+    // The two tags then differ only in their partition, as they can in a cluster with several groups.
+    let stale = moved.replace("-1\"", "-0\"");
+    for wrong in [&misplaced, &stale] {
+        put_if(wrong).with(412);
+        gateway.send("GET", row, &[("if-match", wrong)], b"").with(412);
+    }
+    let changed = tag_of(put_if(&moved));
+    let released = changed.replace("-1\"", "\"");
+    assert_eq!(gateway.send("GET", row, &[("if-none-match", &released)], b"").status, 304);
 }
 
 #[test]

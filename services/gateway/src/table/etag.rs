@@ -16,11 +16,21 @@ use crate::{
 pub struct ETag {
     pub incarnation: u64,
     pub offset: u64,
+    /// Only in a topic, whose partitions can have the same incarnation. Tags of 0.9.0 lack it.
+    pub partition: Option<u32>,
+}
+
+impl ETag {
+    fn matches(self, row: Self) -> bool {
+        let is_elsewhere = self.partition.zip(row.partition).is_some_and(|(own, its)| own != its);
+        self.incarnation == row.incarnation && self.offset == row.offset && !is_elsewhere
+    }
 }
 
 impl fmt::Display for ETag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "\"{}-{}\"", self.incarnation, self.offset)
+        let partition = self.partition.map(|index| format!("-{index}")).unwrap_or_default();
+        write!(f, "\"{}-{}{partition}\"", self.incarnation, self.offset)
     }
 }
 
@@ -35,11 +45,15 @@ impl FromStr for ETag {
 
     /// The quotes are optional, because shells remove them.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parts = text.trim_matches('"').split_once('-');
-        let tag = parts.and_then(|(incarnation, offset)| {
-            Some(Self { incarnation: number(incarnation).ok()?, offset: number(offset).ok()? })
-        });
-        tag.ok_or("it must be one ETag of a row, such as \"65536-41\"")
+        let mut parts = text.trim_matches('"').splitn(3, '-');
+        let mut parse = || {
+            Some(Self {
+                incarnation: number(parts.next()?).ok()?,
+                offset: number(parts.next()?).ok()?,
+                partition: parts.next().map(number).transpose().ok()?,
+            })
+        };
+        parse().ok_or("it must be one ETag of a row, such as \"65536-41\"")
     }
 }
 
@@ -71,14 +85,23 @@ impl Conditions {
 }
 
 fn includes(list: &str, tag: ETag) -> bool {
-    list == "*" || list.split(',').any(|text| text.trim().parse() == Ok(tag))
+    let matches = |text: &str| text.trim().parse::<ETag>().is_ok_and(|own| own.matches(tag));
+    list == "*" || list.split(',').any(matches)
 }
 
-/// What a write expects of the row, and the incarnation that the table must have.
+/// The conditions of a write.
+pub struct Expected {
+    pub row: Option<Expect>,
+    pub incarnation: Option<u64>,
+    /// The partition that must have the row.
+    pub partition: Option<u32>,
+}
+
+/// Reads the conditions of a write.
 ///
 /// # Errors
 /// The condition is not one that the cluster can check together with the write.
-pub fn expected(call: &Call) -> Result<(Option<Expect>, Option<u64>), Problem> {
+pub fn expected(call: &Call) -> Result<Expected, Problem> {
     let absent = |text: &str| match text {
         "*" => Ok(Expect::Absent),
         _ => Err("with PUT and DELETE, it must be *"),
@@ -87,30 +110,37 @@ pub fn expected(call: &Call) -> Result<(Option<Expect>, Option<u64>), Problem> {
     let incarnation = call.incarnation()?;
     let tag_or_any = |text: &str| (text != "*").then(|| text.parse::<ETag>()).transpose();
     let Some(tag) = call.filled_header(IF_MATCH, tag_or_any)? else {
-        return Ok((absent, incarnation));
+        return Ok(Expected { row: absent, incarnation, partition: None });
     };
     if absent.is_some() {
         return Err(Problem::invalid("If-Match can't be combined with If-None-Match"));
     }
-    let Some(tag) = tag else { return Ok((Some(Expect::PRESENT), incarnation)) };
+    let Some(tag) = tag else {
+        return Ok(Expected { row: Some(Expect::PRESENT), incarnation, partition: None });
+    };
     if incarnation.is_some_and(|incarnation| incarnation != tag.incarnation) {
         return Err(Problem::invalid("If-Match and Quorate-Incarnation name different tables"));
     }
-    Ok((Some(Expect::Offset(tag.offset)), Some(tag.incarnation)))
+    let row = Some(Expect::Offset(tag.offset));
+    Ok(Expected { row, incarnation: Some(tag.incarnation), partition: tag.partition })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const TAG: ETag = ETag { incarnation: 65_536, offset: 41 };
+    const TAG: ETag = ETag { incarnation: 65_536, offset: 41, partition: None };
 
     #[test]
     fn tags_come_back() {
         assert_eq!(TAG.to_string(), "\"65536-41\"");
         assert_eq!("\"65536-41\"".parse(), Ok(TAG));
         assert_eq!("65536-41".parse(), Ok(TAG));
-        for other in ["*", "41", "\"\"", "1-", "1-+2", "W/\"1-2\"", "\"1-2\", \"1-3\""] {
+        let in_topic = ETag { partition: Some(3), ..TAG };
+        assert_eq!(in_topic.to_string().parse(), Ok(in_topic));
+        for other in
+            ["1-2-", "1-2-3-4", "*", "41", "\"\"", "1-", "1-+2", "W/\"1-2\"", "\"1-2\", \"1-3\""]
+        {
             assert!(other.parse::<ETag>().is_err(), "{other}");
         }
     }

@@ -1,10 +1,14 @@
 //! Addresses the keys of a table, which may be a topic with several partitions.
 
+use std::slice;
+
 use axum::{body::Bytes, response::Response};
 use quorate_client::{
-    Client, Consistency,
-    table::{FoundMany, Table},
+    Client, Consistency, Error, ReadHeader,
+    table::{Row, Table},
+    topic::{Lookup, Search},
 };
+use quorate_proto::topics::split_name;
 
 use crate::{
     answers,
@@ -14,7 +18,7 @@ use crate::{
 };
 
 /// The partition that the request names, or else the whole topic, also at nodes before 0.10.0.
-pub fn table(client: &Client, call: &Call) -> Result<Table, Problem> {
+fn table(client: &Client, call: &Call) -> Result<Table, Problem> {
     let table = client.table(&call.log);
     Ok(match call.query("partition", number)? {
         Some(index) => table.partition(index),
@@ -22,21 +26,90 @@ pub fn table(client: &Client, call: &Call) -> Result<Table, Problem> {
     })
 }
 
-/// The rows of some keys, in the order of the keys. It is certain that the other keys have none.
-pub async fn rows(client: &Client, call: &Call, keys: &[Bytes]) -> Result<FoundMany, Problem> {
-    let table = &call.incarnation()?.into_iter().fold(table(client, call)?, Table::incarnation);
-    let get = |consistency| async move { table.get_many(keys.to_vec(), &consistency).await };
-    let consistency = call.consistency(Consistency::of_log())?;
-    let mut found = super::read(consistency, call.bookmark()?, get).await?;
-    if call.query("partition", number::<u32>)?.is_none() {
-        // The answer covers all partitions, even if its header is that of the first.
-        found.header.partitions = 0;
+/// The table for a write whose `If-Match` names the partition `tagged`, and the partition that it is confined to.
+pub async fn table_to_write(
+    client: &Client,
+    call: &Call,
+    key: &Bytes,
+    tagged: Option<u32>,
+) -> Result<(Table, Option<u32>), Problem> {
+    let table = table(client, call)?;
+    let named = call.query("partition", number::<u32>)?;
+    let Some(index) = tagged.filter(|index| named != Some(*index)) else {
+        return Ok((table, named));
+    };
+    if named.is_some() {
+        return Err(Problem::invalid("If-Match and the parameter name different partitions"));
     }
-    Ok(found)
+    let newest = Consistency::linearizable();
+    let Lookup::Searched(search) = table.look_up(slice::from_ref(key), &newest).await? else {
+        return Ok((table, None));
+    };
+    search.check_complete()?;
+    // The whole topic refuses a condition on a key that is in several partitions.
+    if search.rows_of(key).len() > 1 {
+        return Ok((table, None));
+    }
+    Ok((client.table(&call.log).partition(index), Some(index)))
+}
+
+/// The partition whose log this is, unless it is the log of the request's name.
+pub fn later_partition(call: &Call, log: &str) -> Option<u32> {
+    split_name(log).filter(|(topic, _)| *topic == call.log).map(|(_, index)| index)
+}
+
+/// The rows of some keys, in the order of the keys. It is certain that the other keys have none.
+pub struct Rows {
+    pub rows: Vec<Row>,
+    /// The state of the first row's partition, with the greatest age among all partitions.
+    pub header: ReadHeader,
+    /// In a topic, the partition of the first row.
+    pub partition: Option<u32>,
+    unanswered: Vec<u32>,
+}
+
+impl Rows {
+    fn of(search: &Search, keys: &[Bytes]) -> Result<Self, Error> {
+        let newest: Vec<_> =
+            keys.iter().filter_map(|key| search.rows_of(key).first().copied()).collect();
+        if newest.len() < keys.len() {
+            search.check_complete()?;
+        }
+        let shown = newest.first().map_or(&search.answers[0], |held| held.partition);
+        let mut ages = search.answers.iter().map(|answer| answer.header.age_ms);
+        let age_ms = ages.try_fold(0, |oldest: u64, age| Some(oldest.max(age?)));
+        Ok(Self {
+            rows: newest.iter().map(|held| held.row.clone()).collect(),
+            header: ReadHeader {
+                age_ms: age_ms.filter(|_| search.unanswered.is_empty()),
+                // The answer covers all partitions, even if its header is that of the first.
+                partitions: 0,
+                ..shown.header.clone()
+            },
+            partition: Some(shown.index),
+            unanswered: search.unanswered.iter().map(|left| left.index).collect(),
+        })
+    }
+}
+
+/// Reads the keys from the partition that the request names, or else from all.
+pub async fn rows(client: &Client, call: &Call, keys: &[Bytes]) -> Result<Rows, Problem> {
+    let table = &call.incarnation()?.into_iter().fold(table(client, call)?, Table::incarnation);
+    let get = |consistency| async move { table.look_up(keys, &consistency).await };
+    let consistency = call.consistency(Consistency::of_log())?;
+    match super::read(consistency, call.bookmark()?, get).await? {
+        Lookup::Plain(found) => Ok(Rows {
+            rows: found.rows,
+            header: found.header,
+            partition: call.query("partition", number)?,
+            unanswered: Vec::new(),
+        }),
+        Lookup::Searched(search) => Ok(Rows::of(&search, keys)?),
+    }
 }
 
 /// Adds the headers that describe the state of the rows.
-pub fn describe(answer: &mut Response, found: &FoundMany) {
+pub fn describe(answer: &mut Response, found: &Rows) {
     answers::state(answer, &found.header, found.header.age_ms);
     unanswered(answer, &found.unanswered);
 }

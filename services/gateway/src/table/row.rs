@@ -81,7 +81,11 @@ async fn get(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem>
     let mut answer = match found.rows.pop() {
         None => Problem::no_row(&call.log).answer(),
         Some(row) => {
-            let tag = ETag { incarnation: found.header.incarnation, offset: row.offset };
+            let tag = ETag {
+                incarnation: found.header.incarnation,
+                offset: row.offset,
+                partition: found.partition,
+            };
             if conditions.refuse(tag) {
                 return Err(mismatch(row.key, tag));
             }
@@ -138,14 +142,14 @@ async fn write(
 ) -> Result<Response, Problem> {
     let client = client.with_acknowledgement(call.query("ack", append::ack)?.unwrap_or_default());
     let wants_receipt = call.query("receipt", bool::from_str)?.unwrap_or_default();
-    let (expected, incarnation) = etag::expected(call)?;
+    let expected = etag::expected(call)?;
     // An empty key would be ignored.
     let idempotency_key = call.filled_header(IDEMPOTENCY_KEY, append::key)?;
     let producer = append::producer(call)?;
     let options = AppendOptions {
         expected_offset: call.header(EXPECTED_OFFSET, number)?,
         writer_epoch: call.header(WRITER_EPOCH, number)?,
-        incarnation,
+        incarnation: expected.incarnation,
         // Unlike a producer's sequence, a key is valid in every partition.
         producer: producer.filter(|_| idempotency_key.is_none()),
     };
@@ -161,9 +165,11 @@ async fn write(
         None => batch.push_deletion(key.clone()),
     };
     let batch = pushed.and_then(|()| batch.build()).map_err(|error| refused(&error))?;
-    let write = partitions::table(&client, call)?.write().batch(batch).options(options);
+    let (table, confined) =
+        partitions::table_to_write(&client, call, &key, expected.partition).await?;
+    let write = table.write().batch(batch).options(options);
     let write = idempotency_key.into_iter().fold(write, Write::idempotency_key);
-    let write = match expected {
+    let write = match expected.row {
         Some(expected) => write.expect(key, expected),
         None => write,
     };
@@ -171,12 +177,17 @@ async fn write(
         true => write.commit_with_receipt().await,
         false => write.commit_reported().await,
     };
-    let Committed { appended, unanswered, receipt, .. } =
+    let Committed { appended, unanswered, receipt, logs, .. } =
         committed.map_err(|error| Problem::of_append(error, repeatable))?;
     let mut answer = append::answer(&appended, receipt.map(|receipt| receipt.durable_on));
     partitions::unanswered(&mut answer, &unanswered);
     if has_row {
-        let tag = ETag { incarnation: appended.incarnation, offset: appended.first_offset };
+        let partition = logs.last().and_then(|log| partitions::later_partition(call, log));
+        let tag = ETag {
+            incarnation: appended.incarnation,
+            offset: appended.first_offset,
+            partition: confined.or(partition),
+        };
         answer.headers_mut().insert(header::ETAG, tag.into());
     }
     Ok(answer)
