@@ -151,7 +151,8 @@ impl Client {
     /// # Errors
     /// [`LogNotFound`](crate::ErrorKind::LogNotFound)
     pub async fn delete_cursor(&self, log: &str, cursor: &str) -> Result<bool> {
-        let (log_name, cursor) = (log.to_owned(), cursor.to_owned());
+        let log_name = log.to_owned();
+        let cursor = cursor.to_owned();
         let request = wire::DeleteCursorRequest { log: log_name, cursor, incarnation: None };
         let call = Call::write("DeleteCursor", log, Safety::Repeatable);
         let (answer, endpoint) = self.call(call, rpc!(delete_cursor, request)).await?;

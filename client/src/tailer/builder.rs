@@ -255,7 +255,8 @@ impl Tail {
                 let requested = Some(required.to_wire());
                 let asked = wire::TailRequest { consistency: requested, ..request.clone() };
                 let ask = StreamRequest::Tail { request: asked, shared: self.shared };
-                let (client, log) = (&self.client, &self.log);
+                let client = &self.client;
+                let log = &self.log;
                 match Feed::open(client, log, required, &ask, idle, self.resume_timeout).await {
                     Ok(began) => break began,
                     Err(error) => match (self.start, error.first_left(self.on_trimmed)) {
