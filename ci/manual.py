@@ -217,7 +217,9 @@ class Cluster:
                     raise failure(command, f"did not print `{line}`:\n{output}")
 
     def delete_logs(self) -> None:
-        for log in json.loads(self.run("quorate", "log", "list", "--output", "json"))["logs"]:
+        logs = json.loads(self.run("quorate", "log", "list", "--output", "json"))["logs"]
+        # A schedule sorts after its log, and has to be deleted first.
+        for log in reversed(logs):
             name = log["name"]
             if not name.startswith("_quorate/"):
                 self.run("quorate", "log", "delete", name, "--yes")

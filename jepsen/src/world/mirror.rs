@@ -48,8 +48,11 @@ const TOPICS: &[&str] = &["app.orders", "app.profiles"];
 /// An age is counted in whole milliseconds at both of its ends.
 pub const GRAIN_MS: u64 = 2;
 
-/// The principal that may only replicate.
+/// The principal that may only replicate and verify.
 const PRINCIPAL: &str = "mirror";
+
+/// A link copies its logs' schedules without a rule for them, but `mirror verify` needs one.
+const READ_SCHEDULES: &str = "read:{work/*";
 
 /// The principal that may also drain Kafka's transactions.
 const DRAINER: &str = "drainer";
@@ -71,7 +74,7 @@ pub(super) async fn start(world: &World) -> Result<()> {
     if sites.is_empty() {
         return Ok(());
     }
-    add_principal(&sites, PRINCIPAL, &[]).await?;
+    add_principal(&sites, PRINCIPAL, &[READ_SCHEDULES]).await?;
     for (pair, link) in sites.windows(2).zip([LINK, CHAIN]) {
         let mut create = pair[1].cli(&["mirror", "create", link, "--from"])?;
         create.arg(pair[0].profile());
