@@ -130,6 +130,10 @@ func checkAmbiguousOffset(t topicTest) {
 	t.put(users, "abc", "other")
 	_, err = users.Put(t.ctx, "abc", []byte("stale"), quorate.IfOffset("abc", 0))
 	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
+	_, err = t.client.TrimLog(t.ctx, t.topic, 2, quorate.ChangeOptions{})
+	check(t, err)
+	_, err = users.Put(t.ctx, "abc", []byte("stale"), quorate.IfOffset("abc", 0))
+	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
 	t.put(users.Partition(3), "abc", "named", quorate.IfOffset("abc", 0))
 	// Partition 0 has only the key's deletion at this offset.
 	t.put(users, "abc", "last", quorate.IfOffset("abc", 1))

@@ -308,7 +308,7 @@ impl Cache {
         let state = self.state.read();
         let header = state.meets(required)?;
         let rows = keys.iter().filter_map(|key| state.rows.get(key).cloned()).collect();
-        Some(FoundMany { rows, header, local: true, unanswered: Vec::new() })
+        Some(FoundMany { rows, header, local: true, unanswered: Vec::new(), newest_deletion: None })
     }
 
     /// Returns the greatest age that the rows in memory can have now, if it is known.

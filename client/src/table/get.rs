@@ -48,6 +48,8 @@ pub struct FoundMany {
     pub local: bool,
     /// The partitions of a topic that could not be searched. They may have newer rows.
     pub unanswered: Vec<u32>,
+    /// The offset of the newest deletion that one partition remembers of the keys without a row.
+    pub(crate) newest_deletion: Option<u64>,
 }
 
 impl Found {
@@ -197,9 +199,13 @@ impl Table {
                         client.learn(log, &endpoint, &header);
                         client.learn_level(log, reading.required(), &header);
                         reading.answered(&header);
-                        let rows = Row::all_from_wire(answer.rows)?;
-                        let unanswered = Vec::new();
-                        return Ok(FoundMany { rows, header, local: false, unanswered });
+                        return Ok(FoundMany {
+                            rows: Row::all_from_wire(answer.rows)?,
+                            header,
+                            local: false,
+                            unanswered: Vec::new(),
+                            newest_deletion: answer.newest_deletion,
+                        });
                     }
                     Err(error) => reading.refused(error).await?,
                 }

@@ -25,6 +25,8 @@ pub struct Searched {
     pub rows: Vec<Row>,
     /// Which state of the partition they show.
     pub header: ReadHeader,
+    /// The offset of the newest deletion that it remembers of the keys without a row.
+    pub(super) newest_deletion: Option<u64>,
 }
 
 /// The result of [`Topics::search`]. The partitions are read at different moments.
@@ -135,7 +137,10 @@ impl Search {
     }
 
     /// The newest row of each key. The header is that of the first row's partition, with the greatest age among all.
-    pub(crate) fn found(&self, keys: &[Bytes]) -> Result<FoundMany, Error> {
+    ///
+    /// # Errors
+    /// A key has no row, and [`Self::check_complete`] fails.
+    pub fn found(&self, keys: &[Bytes]) -> Result<FoundMany, Error> {
         let newest: Vec<Held<'_>> =
             keys.iter().filter_map(|key| self.rows_of(key).first().copied()).collect();
         if newest.len() < keys.len() {
@@ -155,6 +160,7 @@ impl Search {
             },
             local: false,
             unanswered: self.unanswered.iter().map(|left| left.index).collect(),
+            newest_deletion: None,
         })
     }
 
@@ -326,7 +332,8 @@ impl Topics {
         };
         let table = self.partition_table(&name).incarnation(incarnation);
         let found = table.get_many(keys.to_vec(), required).await?;
-        Ok(Searched { index, rows: found.rows, header: found.header })
+        let FoundMany { rows, header, newest_deletion, .. } = found;
+        Ok(Searched { index, rows, header, newest_deletion })
     }
 
     /// Returns the logs to which a change must be written, in order: all partitions that have a row

@@ -7,7 +7,7 @@ use super::{Pending, Search, Searched, Topic, TopicError, Topics, start::in_part
 use crate::{Bookmark, Consistency, Error, ErrorKind};
 
 impl Topics {
-    /// Checks that only one partition has had a row of `key` at `offset`, as far as their logs reach back.
+    /// Checks that only one partition can have had a row of `key` at `offset`. `search` is for this key alone.
     pub(super) fn check_unambiguous<'a>(
         &'a self,
         topic: &'a Topic,
@@ -28,11 +28,11 @@ impl Topics {
             for (other, had_row) in others.iter().zip(answers) {
                 if had_row.map_err(|error| in_partition(topic.name(), other.index, error))? {
                     return Err(TopicError::Blocked(format!(
-                        "the key has had a row at offset {offset} in the partitions {} and {holder} \
-                         of {:?}, so the condition is ambiguous; nothing was written. Name the \
-                         partition",
-                        other.index,
-                        topic.name()
+                        "the key's row is in partition {holder} of {:?}, but offset {offset} may \
+                         be that of a deleted row in partition {}, so the condition is ambiguous; \
+                         nothing was written. Read the key again, and name its partition",
+                        topic.name(),
+                        other.index
                     )));
                 }
             }
@@ -40,7 +40,7 @@ impl Topics {
         })
     }
 
-    /// Whether the record at `offset` has set `key`.
+    /// Whether the record at `offset` may have set `key`.
     async fn had_row(
         &self,
         topic: &Topic,
@@ -49,14 +49,19 @@ impl Topics {
         offset: u64,
     ) -> Result<bool, Error> {
         let header = &partition.header;
-        if !(header.start_offset..header.next_offset).contains(&offset) {
+        if offset >= header.next_offset {
             return Ok(false);
+        }
+        // Once the record is compacted, a later deletion of the key is the only trace of its row.
+        let was_deleted = partition.newest_deletion.is_some_and(|deletion| deletion > offset);
+        if offset < header.start_offset {
+            return Ok(was_deleted);
         }
         let read = self.client.single_logs().read(&topic.log_name(partition.index));
         let read = read.incarnation(header.incarnation).from_offset(offset).max_records(1);
         let read = read.consistency(Consistency::eventual().bookmark(Bookmark::from(header)));
         let batch = match async { read.open().await?.next_batch().await }.await {
-            Err(error) if error.kind() == ErrorKind::Trimmed => None,
+            Err(error) if error.kind() == ErrorKind::Trimmed => return Ok(was_deleted),
             batch => batch?,
         };
         let record = batch.and_then(|batch| batch.detailed_records().next()).transpose()?;

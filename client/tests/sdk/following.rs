@@ -58,7 +58,8 @@ impl Transport for Script {
         _: wire::GetKeysRequest,
         _: Duration,
     ) -> Result<wire::GetKeysResponse, Error> {
-        Ok(wire::GetKeysResponse { header: header(*self.end.lock().unwrap()), rows: Vec::new() })
+        let header = header(*self.end.lock().unwrap());
+        Ok(wire::GetKeysResponse { header, ..Default::default() })
     }
 }
 

@@ -55,7 +55,7 @@ impl Direct {
         message: GetKeysRequest,
     ) -> Result<(Option<ReadHeader>, Vec<wire::Row>), Failure> {
         let read = TaggedRead { get: Some(message.clone()), ..TaggedRead::default() };
-        let GetKeysResponse { header, rows } = match self.sometimes_on_stream(read).await? {
+        let GetKeysResponse { header, rows, .. } = match self.sometimes_on_stream(read).await? {
             Some(OnStream::Rows(answer)) => answer,
             Some(other) => return Err(Failure::unexpected(&other)),
             None => {

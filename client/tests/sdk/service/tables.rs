@@ -15,6 +15,7 @@ impl Node {
         let (_, header) = self.log_info(&request.log).map_err(status)?;
         let state = self.shared.state();
         let rows = request.keys.iter().filter_map(|key| state.logs[&request.log].row(key));
-        Ok(wire::GetKeysResponse { header: Some(header), rows: rows.collect() })
+        let rows = rows.collect();
+        Ok(wire::GetKeysResponse { header: Some(header), rows, ..Default::default() })
     }
 }

@@ -94,6 +94,23 @@ fn an_offset_from_another_partition_does_not_match_by_chance() {
 }
 
 #[test]
+fn an_offset_of_a_compacted_record_does_not_match_by_chance() {
+    let cluster = with_table();
+    let ok = |line: &str| cluster.ok(&words(line));
+    let is_refused =
+        || cluster.fails(&words("put t abc stale --if-offset 0"), 1).contains("ambiguous");
+    ok("put t abc read --partition 0");
+    ok("log trim t --before 1");
+    ok("delete-key t abc");
+    ok("put t abc other");
+    assert!(is_refused(), "while the deletion is in the log");
+    ok("log trim t --before 2");
+    assert!(is_refused(), "after the deletion was trimmed");
+    ok("put t ada first");
+    ok("put t ada second --if-offset 0");
+}
+
+#[test]
 fn only_calls_that_may_mean_the_topic_warn_and_only_once() {
     let cluster = with_table();
     let notices = Arc::new(Mutex::new(Vec::new()));

@@ -106,11 +106,17 @@ pub(in crate::api) async fn get(
     check_serves_keys(&log, Table::refuses_lookups)?;
     // A policy has deleted the rows below this offset, and later steps remove them.
     let first_offset = log.table.as_ref().map_or(Offset(0), |table| table.first_offset());
-    let exists = |row: &Row| !row.deleted && row.offset >= first_offset;
-    let look_up = || {
+    let mut newest_deletion = None;
+    let mut look_up = || {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for key in &request.keys {
-            let Some(row) = view.state.row(&log, key)?.filter(exists) else { continue };
+            let Some(row) = view.state.row(&log, key)? else { continue };
+            if row.deleted {
+                newest_deletion = newest_deletion.max(Some(row.offset.0));
+            }
+            if row.deleted || row.offset < first_offset {
+                continue;
+            }
             let row = wire_row(row)?;
             bytes += row.encoded_len() + 4;
             if bytes > MAX_ANSWER_BYTES {
@@ -128,7 +134,8 @@ pub(in crate::api) async fn get(
     };
     let rows =
         if request.keys.len() <= FEW_KEYS { look_up() } else { runtime::DISK_WAITS.run(look_up) }?;
-    Ok(GetKeysResponse { header: Some(header(context, group, &view.provenance, Some(&log))), rows })
+    let header = header(context, group, &view.provenance, Some(&log));
+    Ok(GetKeysResponse { header: Some(header), rows, newest_deletion })
 }
 
 /// Where a scan continues.

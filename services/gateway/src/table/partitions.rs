@@ -70,24 +70,14 @@ pub struct Rows {
 
 impl Rows {
     fn of(search: &Search, keys: &[Bytes]) -> Result<Self, Error> {
-        let newest: Vec<_> =
-            keys.iter().filter_map(|key| search.rows_of(key).first().copied()).collect();
-        if newest.len() < keys.len() {
-            search.check_complete()?;
-        }
-        let shown = newest.first().map_or(&search.answers[0], |held| held.partition);
-        let mut ages = search.answers.iter().map(|answer| answer.header.age_ms);
-        let age_ms = ages.try_fold(0, |oldest: u64, age| Some(oldest.max(age?)));
+        let found = search.found(keys)?;
+        let first = keys.iter().find_map(|key| search.rows_of(key).first().copied());
+        let shown = first.map_or(&search.answers[0], |held| held.partition);
         Ok(Self {
-            rows: newest.iter().map(|held| held.row.clone()).collect(),
-            header: ReadHeader {
-                age_ms: age_ms.filter(|_| search.unanswered.is_empty()),
-                // The answer covers all partitions, even if its header is that of the first.
-                partitions: 0,
-                ..shown.header.clone()
-            },
+            rows: found.rows,
+            header: found.header,
             partition: Some(shown.index),
-            unanswered: search.unanswered.iter().map(|left| left.index).collect(),
+            unanswered: found.unanswered,
         })
     }
 }
