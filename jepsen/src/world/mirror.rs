@@ -51,9 +51,6 @@ pub const GRAIN_MS: u64 = 2;
 /// The principal that may only replicate and verify.
 const PRINCIPAL: &str = "mirror";
 
-/// A link copies its logs' schedules without a rule for them, but `mirror verify` needs one.
-const READ_SCHEDULES: &str = "read:{work/*";
-
 /// The principal that may also drain Kafka's transactions.
 const DRAINER: &str = "drainer";
 
@@ -74,7 +71,7 @@ pub(super) async fn start(world: &World) -> Result<()> {
     if sites.is_empty() {
         return Ok(());
     }
-    add_principal(&sites, PRINCIPAL, &[READ_SCHEDULES]).await?;
+    add_principal(&sites, PRINCIPAL, &[]).await?;
     for (pair, link) in sites.windows(2).zip([LINK, CHAIN]) {
         let mut create = pair[1].cli(&["mirror", "create", link, "--from"])?;
         create.arg(pair[0].profile());

@@ -121,6 +121,21 @@ fn a_runner_copies_the_logs_that_the_source_allows() {
 }
 
 #[test]
+fn a_schedule_is_verified_with_the_rule_for_its_log() {
+    let eu = secured('a', "--allow replicate:jobs --allow operate:*");
+    let us = Site::with_groups(1);
+    assert!(eu.quorate_with(&words("append jobs --create"), b"x").status.success());
+    assert!(eu.quorate_with(&words("append jobs --after 1h"), b"y").status.success());
+    us.ok(&line("create --logs jobs", &eu));
+    let _runner = us.run("dr", &eu, &[]);
+    us.wait("the schedule's copy", |c| c.ok(&words("log list")).contains("{jobs}-later"));
+    let verified = us.json(&line("verify", &eu));
+    assert_eq!(verified["logs"], 2, "{verified}");
+    assert_eq!(verified["rows"], 1, "{verified}");
+    assert_eq!(us.json(&line("verify --logs {jobs}-later", &eu))["rows"], 1);
+}
+
+#[test]
 fn a_runner_copies_the_logs_that_the_mirror_allows() {
     let eu = Site::with_groups(1);
     let us = secured('a', "--allow replicate:a --allow read:* --allow operate:*");

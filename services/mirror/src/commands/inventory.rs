@@ -20,6 +20,8 @@ pub struct Log {
     pub owner: String,
     pub cursors: BTreeMap<String, CursorState>,
     pub ties: Vec<Tie>,
+    /// A schedule's target, or a target's schedule. An export of the target has both.
+    pub partner: Option<LogInfo>,
 }
 
 /// By name.
@@ -52,8 +54,22 @@ async fn read_group(site: &Site, group: u32, patterns: &[String]) -> Result<Inve
             log.cursors.extend(change.cursors.into_iter().map(|c| (c.name.clone(), c)));
         }
         if response.end.is_some() {
+            join_partners(&mut logs);
             return Ok(logs);
         }
+    }
+}
+
+fn join_partners(logs: &mut Inventory) {
+    let mut partners = Vec::new();
+    for Log { info: schedule, .. } in logs.values() {
+        if let Some(target) = schedule.schedule_target().and_then(|name| logs.get(name)) {
+            partners.push((schedule.name.clone(), target.info.clone()));
+            partners.push((target.info.name.clone(), schedule.clone()));
+        }
+    }
+    for (name, partner) in partners {
+        logs.entry(name).and_modify(|log| log.partner = Some(partner));
     }
 }
 

@@ -1,7 +1,7 @@
 //! Compares records and rows. An export of each site is read in step, one message at a time.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
 };
 
@@ -39,10 +39,11 @@ fn common([one, other]: Pair<'_>) -> Range<u64> {
 
 pub(super) async fn compare(
     sites: [&Site; 2],
-    [originals, copies]: [&Inventory; 2],
+    inventories: [&Inventory; 2],
     progress: &Progress,
     found: &mut Comparison,
 ) -> Result<()> {
+    let [originals, copies] = inventories;
     let mut work = BTreeMap::<(Part, [u32; 2]), Vec<Pair<'_>>>::new();
     for (name, original) in originals {
         let Some(copy) = copies.get(name) else { continue };
@@ -57,7 +58,7 @@ pub(super) async fn compare(
     }
     for ((part, _), pairs) in work {
         for pairs in pairs.chunks(LOGS_PER_EXPORT) {
-            let open = |side: usize| Feed::open(sites[side], side, pairs, part);
+            let open = |side: usize| Feed::open(sites[side], inventories[side], side, pairs, part);
             let mut feeds: [Feed; 2] = try_join(open(0), open(1)).await?.into();
             for pair in pairs {
                 let original = feeds[0].begin(pair[0]).await?;
@@ -169,6 +170,11 @@ async fn rows(
     Ok(())
 }
 
+fn known_until(log: &LogInfo, next_offset: u64) -> KnownLog {
+    let name = log.name.clone();
+    KnownLog { name, incarnation: log.incarnation, next_offset, ..KnownLog::default() }
+}
+
 /// One cut of some logs of a group. They arrive by name, each with its rows before its batches.
 struct Feed {
     export: Export,
@@ -181,17 +187,32 @@ struct Feed {
 }
 
 impl Feed {
-    async fn open(site: &Site, side: usize, pairs: &[Pair<'_>], part: Part) -> Result<Self> {
-        let known = pairs.iter().map(|pair| KnownLog {
-            name: pair[side].name.clone(),
-            incarnation: pair[side].incarnation,
-            next_offset: if part == Part::Rows { common(*pair).end } else { common(*pair).start },
-            lacks_rows: part == Part::Rows,
-            ..KnownLog::default()
-        });
-        let patterns = pairs.iter().map(|pair| pair[side].name.clone()).collect();
+    async fn open(
+        site: &Site,
+        inventory: &Inventory,
+        side: usize,
+        pairs: &[Pair<'_>],
+        part: Part,
+    ) -> Result<Self> {
+        let mut known = BTreeMap::new();
+        let mut patterns = BTreeSet::new();
+        for pair in pairs {
+            let log = pair[side];
+            let lacks_rows = part == Part::Rows;
+            let next_offset = if lacks_rows { common(*pair).end } else { common(*pair).start };
+            known.insert(&log.name, KnownLog { lacks_rows, ..known_until(log, next_offset) });
+            let partner = inventory[&log.name].partner.as_ref();
+            // The export has the partner too, whose records are not needed unless it is compared itself.
+            if let Some(partner) = partner {
+                known.entry(&partner.name).or_insert(known_until(partner, partner.next_offset));
+            }
+            // A link's principal gets a schedule through its rule for the target.
+            let target = partner.filter(|_| log.schedule_target().is_some());
+            patterns.insert(target.unwrap_or(log).name.clone());
+        }
+        let patterns = patterns.into_iter().collect();
         let open = Open { group: pairs[0][side].group, patterns, ..Open::default() };
-        let mut export = site.client.export(open, known.collect()).await?;
+        let mut export = site.client.export(open, known.into_values().collect()).await?;
         if export.opened().groups > site.groups {
             return Err(Error::Split);
         }
