@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The workloads that swarms draw. `mixed` has a little of most others.
-pub(super) const WORKLOADS: [Workload; 7] = [
+pub(super) const WORKLOADS: [Workload; 8] = [
     Workload::Mixed,
     Workload::Table,
     Workload::Queue,
@@ -21,6 +21,7 @@ pub(super) const WORKLOADS: [Workload; 7] = [
     Workload::Keys,
     Workload::Locks,
     Workload::Transactions,
+    Workload::Scheduled,
 ];
 
 pub(super) const SERVICES: [Service; 3] = [Service::Archiver, Service::Mirror, Service::Kafka];
