@@ -231,6 +231,21 @@ fn holds_keep_records_and_a_gap_is_named_beyond_them() {
 }
 
 #[test]
+fn a_new_archive_suggests_forgetting_only_those_that_it_can_replace() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&["log", "create", "team/l", "--max-records", "2"]);
+    once(&cluster, &["--alarm-after", "1ms"]);
+    let suggests = |name: &str, logs: &str| {
+        let store = format!("{}-{name}", folder(&cluster));
+        let run = cluster.quorate(&["archive", "run", &store, "--once", "--logs", logs]);
+        assert!(run.status.success(), "{run:?}");
+        text(&run.stderr).contains("If it is retired")
+    };
+    assert!(!suggests("part", "team/*"));
+    assert!(suggests("whole", "*"));
+}
+
+#[test]
 fn forget_removes_holds_and_alarms_even_without_the_store() {
     let cluster = Cluster::of(1);
     cluster.ok(&["log", "create", "l", "--max-records", "2"]);

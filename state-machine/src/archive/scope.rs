@@ -33,6 +33,14 @@ impl Patterns {
         self.is_empty() || self.parsed().any(|own| own.cover(other) || other.cover(&own))
     }
 
+    /// Whether the `others` cover all logs of this scope. None at all stand for every log.
+    #[must_use]
+    pub fn is_within(&self, others: &[Logs]) -> bool {
+        let is_covered =
+            |own: Logs| others.is_empty() || others.iter().any(|other| other.cover(&own));
+        if self.is_empty() { is_covered(Logs::All) } else { self.parsed().all(is_covered) }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -111,6 +111,7 @@ pub(super) async fn inspect(
                 name: name.as_str().to_owned(),
                 exposure_ms: wall_ms.saturating_sub(report.complete_until.0),
                 max_exposure_ms: report.max_exposure_ms,
+                covers_more: !report.scope.is_within(&asked),
             });
         }
     }

@@ -79,7 +79,8 @@ pub async fn warn_of_earlier_archives(client: &Client, archive: &Archive, output
         InspectRequest { patterns: archive.manifest().patterns.clone(), with_rules: false };
     // Nodes of older releases can't tell. After any other failure, the alarm still follows.
     let Ok(answer) = client.inspect_for_archive(request).await else { return };
-    for other in answer.archives {
+    // This archive can't replace one with further logs, which may also be another principal's.
+    for other in answer.archives.into_iter().filter(|other| !other.covers_more) {
         let is_on_schedule = other.exposure_ms < other.max_exposure_ms;
         if !is_on_schedule && other.name != archive.manifest().name() {
             let age = units::duration(Duration::from_millis(other.exposure_ms));
