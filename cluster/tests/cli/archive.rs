@@ -237,7 +237,7 @@ fn a_new_archive_suggests_forgetting_only_those_that_it_can_replace() {
     once(&cluster, &["--alarm-after", "1ms"]);
     let suggests = |name: &str, logs: &str| {
         let store = format!("{}-{name}", folder(&cluster));
-        let run = cluster.quorate(&["archive", "run", &store, "--once", "--logs", logs]);
+        let run = cluster.quorate(&["archive", "run", "--to", &store, "--once", "--logs", logs]);
         assert!(run.status.success(), "{run:?}");
         text(&run.stderr).contains("If it is retired")
     };
