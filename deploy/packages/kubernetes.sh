@@ -14,19 +14,22 @@ the chart with TLS and principals, and changes it with Helm while clients write.
 must be stored exactly once. check/kube/ stands in for the kubelet, the scheduler and DNS. No other cluster is contacted.
 
 Steps, by default all:
-  manifests  the API server accepts the chart's objects
-  upgrade    begins with the chart and the programs of the last release, and upgrades them
-  admin      the admin pod acts as an administrator
-  archiver   an archiver becomes ready and archives
-  tokens     the tokens of the archiver and the Kafka gateways are rotated without a restart
-  pod-down   an upgrade is refused while a pod is down; without the hook, it stops a second node
-  zones      each node gets the zone of its machine
-  scale      grows to five nodes and shrinks to three, which is refused until the members are removed
-  rollback   restarts all nodes and gateways, and rolls that back
-  volumes    grows the volume claims without a restart
-  mirror     installs a second site, whose mirror becomes ready and copies
+  manifests     the API server accepts the chart's objects
+  applications  pods log in with service accounts, and Kafka serves inside and outside; has its own release, and no load
+  upgrade       begins with the chart and the programs of the last release, and upgrades them
+  admin         the admin pod acts as an administrator
+  archiver      an archiver becomes ready and archives
+  tokens        the tokens of the archiver and the Kafka gateways are rotated without a restart
+  to-logins     the Kafka gateways change from a secret to their service account, and get a second listener
+  pod-down      an upgrade is refused while a pod is down; without the hook, it stops a second node
+  zones         each node gets the zone of its machine
+  scale         grows to five nodes and shrinks to three, which is refused until the members are removed
+  rollback      restarts all nodes and gateways, and rolls that back
+  volumes       grows the volume claims without a restart
+  mirror        installs a second site, whose mirror becomes ready and copies
 
-Needs root, and micromamba to install the control plane and Helm into target/peers. Keeps all logs after a failure.
+Needs root, micromamba to install the control plane and Helm into target/peers, and pip for a Kafka client. Keeps all
+logs after a failure.
 
 Environment:
   QUORATE_BIN_DIR           programs of this version; then it is not built
@@ -74,8 +77,8 @@ version_of() { "$1/quorate" --version | cut -d ' ' -f 2; }
 make_chart() { "$tools/bin/helm" package "$1" --version "$2" --app-version "$2" --destination "$work" >/dev/null; }
 
 ((EUID == 0)) || unable "this needs root"
-apt_install ip:iproute2 kcat:kcat openssl:openssl python3:python3 runc:runc umoci:umoci ||
-  unable "this needs iproute2, kcat, openssl, python3, runc and umoci"
+apt_install curl:curl ip:iproute2 kcat:kcat openssl:openssl python3:python3 runc:runc umoci:umoci ||
+  unable "this needs curl, iproute2, kcat, openssl, python3, runc and umoci"
 isolated ip link add type veth || unable "this machine can't make network namespaces"
 tools=$TARGET_DIR/peers/kubernetes-$KUBERNETES_VERSION-$ETCD_VERSION-$HELM_VERSION
 if [[ ! -x $tools/bin/kube-apiserver ]]; then
@@ -83,6 +86,12 @@ if [[ ! -x $tools/bin/kube-apiserver ]]; then
   micromamba create --yes --quiet --prefix "$tools" --override-channels --channel conda-forge \
     "kubernetes-server=$KUBERNETES_VERSION" "kubernetes-client=$KUBERNETES_VERSION" "etcd=$ETCD_VERSION" \
     "kubernetes-helm=$HELM_VERSION"
+fi
+kafka_client=$(grep '^confluent-kafka==' "$ROOT/services/kafka/clients/python/requirements.txt")
+packages=$TARGET_DIR/peers/${kafka_client/==/-}
+if [[ ! -d $packages/confluent_kafka ]]; then
+  python3 -m pip --version >/dev/null 2>&1 || apt_install pip3:python3-pip || unable "installing a Kafka client needs pip"
+  python3 -m pip install --quiet --disable-pip-version-check --target "$packages" "$kafka_client"
 fi
 
 title "Kubernetes $KUBERNETES_VERSION, with Helm $HELM_VERSION"
@@ -107,7 +116,7 @@ fi
 
 # None of the user's variables and files reach the test: no kubeconfig, no cloud credentials and no proxy.
 python=$(python3 -c 'import sys; print(sys.executable)')
-isolated env --ignore-environment HOME="$work" PYTHONPATH="$HERE/check" \
+isolated env --ignore-environment HOME="$work" PYTHONPATH="$HERE/check:$packages" \
   PATH="$tools/bin:$work/images/$version/rootfs/usr/bin:$PATH" "$python" -B -m kube --images "$work/images" \
   --chart "$work/quorate-$version.tgz" --released-chart "$work/quorate-$RELEASED_VERSION.tgz" "$@"
 good "Helm chart, against Kubernetes' control plane"

@@ -8,71 +8,24 @@ With RELEASE=VERSION, it first records the chart as that release.
 import os
 import pathlib
 import shutil
-import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
 from typing import Any
 
+import chart_access
 import yaml
-
-Document = dict[str, Any]
-# By KIND/NAME.
-Manifest = dict[str, Document]
+from rendering import KAFKA, SECURED, Chart, Document, Manifest, container, pods, variables
 
 HERE = pathlib.Path(__file__).parent
 RELEASED = HERE.parent / "helm" / "released"
 EVERYTHING = ("--values", str(HERE / "values.yaml"), "--set", "podMonitor.enabled=true")
-KAFKA = "gateway.kafka.enabled=true"
-SECURED = "tls.secret=certificates,tls.administrators={ann}"
 # The fields of `spec` that an upgrade can't change.
 IMMUTABLE = {
     "Deployment": ("selector",),
     "Service": ("clusterIP",),
     "StatefulSet": ("podManagementPolicy", "selector", "serviceName", "volumeClaimTemplates"),
 }
-
-
-class Chart:
-    def __init__(self, helm: str, folder: pathlib.Path) -> None:
-        self.helm = helm
-        self.folder = folder
-
-    def _template(self, options: tuple[str, ...]) -> subprocess.CompletedProcess[str]:
-        command = [self.helm, "template", "quorate", str(self.folder), "--kube-version", "1.35.0", *options]
-        return subprocess.run(command, capture_output=True, text=True, check=False)
-
-    def render(self, *options: str) -> Manifest:
-        done = self._template(options)
-        assert done.returncode == 0, f"the chart refuses {options}: {done.stderr}"
-        documents = [document for document in yaml.safe_load_all(done.stdout) if document]
-        manifest = {f"{document['kind']}/{document['metadata']['name']}": document for document in documents}
-        assert len(manifest) == len(documents), "two objects have the same name"
-        return manifest
-
-    def refuses(self, message: str, values: str, *options: str) -> None:
-        done = self._template(("--set", values, *options))
-        assert done.returncode != 0, f"the chart accepts {values}"
-        assert message in done.stderr, f"{values}: {done.stderr}"
-
-
-def pods(manifest: Manifest) -> dict[str, Document]:
-    """The template of each workload's pods, by the workload's name."""
-    workloads = [document for document in manifest.values() if "template" in document.get("spec", {})]
-    return {workload["metadata"]["name"]: workload["spec"]["template"] for workload in workloads}
-
-
-def container(pod: Document) -> Document:
-    containers: list[Document] = pod["spec"]["containers"]
-    [only] = containers
-    return only
-
-
-def variables(pod: Document) -> dict[str, Any]:
-    listed = container(pod).get("env", [])
-    found = {variable["name"]: variable.get("value", variable.get("valueFrom")) for variable in listed}
-    assert len(found) == len(listed), f"Helm 4 refuses a variable that is set twice: {listed}"
-    return found
 
 
 def selected(manifest: Manifest, selector: Document) -> list[str]:
@@ -164,7 +117,8 @@ def check_upgrade_from_release(chart: Chart, release: str, work: pathlib.Path) -
         assert {field: manifest[key]["spec"].get(field) for field in fields} == fields, key
     assert variables(pods(manifest)["quorate"])["QUORATE_AUTH_ADMINISTRATORS"] == "ann,bob"
     new_parts = f"{KAFKA},gateway.enabled=true,admin.enabled=true,zones.enabled=true,podMonitor.enabled=true"
-    for options in ((), values, ("--set", new_parts), EVERYTHING):
+    balanced = f"{chart_access.CLOSED},{chart_access.BALANCED}"
+    for options in ((), values, ("--set", new_parts), ("--set", balanced), EVERYTHING):
         assert reusing.render(*options) == chart.render(*options), f"a default depends on --reuse-values: {options}"
 
 
@@ -245,7 +199,9 @@ def check_monitoring(chart: Chart) -> None:
 
 def check_earlier_image(chart: Chart) -> None:
     """Values that pin the image of 0.8.0 give it no command or option that it lacks."""
-    manifest = chart.render(*EVERYTHING, "--set", "image.tag=0.8.0,gateway.kafka.enabled=false")
+    manifest = chart.render(
+        "--values", str(RELEASED / "0.9.0-values.yaml"), "--set", "image.tag=0.8.0,gateway.kafka.enabled=false"
+    )
     assert "Job/quorate-upgrade-check" not in manifest
     assert {"quorate-gateway", "quorate-archiver"} <= pods(manifest).keys()
     for name, pod in pods(manifest).items():
@@ -297,6 +253,7 @@ def main(chart: Chart) -> None:
     check_monitoring(chart)
     check_earlier_image(chart)
     check_refusals(chart)
+    chart_access.check(chart)
 
 
 main(Chart(sys.argv[1], pathlib.Path(sys.argv[2])))

@@ -5,12 +5,16 @@ import pathlib
 import re
 import shutil
 import tempfile
+import time
 from typing import Any, Protocol
 
 from containers import Container, Network
 
 Document = dict[str, Any]
 Files = dict[str, bytes]
+
+# The kubelet asks for a new token after this part of the old one's lifetime.
+RENEW_TOKEN_AFTER = 0.8
 
 
 class Objects(Protocol):
@@ -22,20 +26,45 @@ class Objects(Protocol):
 
     def claim(self, name: str) -> pathlib.Path: ...
 
+    def token(self, pod: Document, projection: Document) -> str:
+        """A new token of the pod's service account."""
 
-class SecretVolume:
+
+class FileVolume:
     """Laid out as by the kubelet: each file is a link into `..data`, a link that is replaced at each change."""
 
-    def __init__(self, dir: pathlib.Path, source: Document, group: int) -> None:
+    def __init__(self, dir: pathlib.Path, pod: Document, volume: Document, group: int) -> None:
+        """`volume` is a secret or a projected volume."""
         self.dir = dir
-        self.source = source
+        self.pod = pod
+        self.source = volume.get("secret") or volume["projected"]
         self.group = group
         self.files: Files = {}
+        # When each token is due for renewal, by its path.
+        self._renewals: dict[str, float] = {}
+
+    def _read(self, objects: Objects) -> Files:
+        if "secretName" in self.source:
+            return _select(objects.secret(self.source["secretName"]), self.source)
+        files: Files = {}
+        for part in self.source["sources"]:
+            if config_map := part.get("configMap"):
+                data = objects.config_map(config_map["name"])
+                files |= _select({key: text.encode() for key, text in data.items()}, config_map)
+            else:
+                projection = part["serviceAccountToken"]
+                files[projection["path"]] = self._token(objects, projection)
+        return files
+
+    def _token(self, objects: Objects, projection: Document) -> bytes:
+        path = projection["path"]
+        if path in self.files and time.monotonic() < self._renewals[path]:
+            return self.files[path]
+        self._renewals[path] = time.monotonic() + projection["expirationSeconds"] * RENEW_TOKEN_AFTER
+        return objects.token(self.pod, projection).encode()
 
     def update(self, objects: Objects) -> None:
-        secret = objects.secret(self.source["secretName"])
-        everything = [{"key": key, "path": key} for key in secret]
-        files = {item["path"]: secret[item["key"]] for item in self.source.get("items", everything)}
+        files = self._read(objects)
         if files == self.files:
             return
         version = pathlib.Path(tempfile.mkdtemp(prefix="..", dir=self.dir))
@@ -70,6 +99,7 @@ class Pod(Container):
         bundle: pathlib.Path | None = None,
     ) -> None:
         super().__init__(network, name, host_name, bundle)
+        self.document = document
         self.metadata = document["metadata"]
         self.objects = objects
         spec = document["spec"]
@@ -79,32 +109,33 @@ class Pod(Container):
         security = spec["securityContext"]
         self.config["process"]["user"] = {"uid": security["runAsUser"], "gid": security["runAsGroup"]}
 
-        self._secrets: list[SecretVolume] = []
+        self._file_volumes: list[FileVolume] = []
         volumes = {volume["name"]: volume for volume in spec.get("volumes", [])}
         for mount in self.container.get("volumeMounts", []):
             self._add_volume(mount, volumes.get(mount["name"], {}), security.get("fsGroup", 0))
 
     def _add_volume(self, mount: Document, source: Document, group: int) -> None:
         assert "subPath" not in mount, "subPath is not implemented"
-        assert source.keys() <= {"name", "persistentVolumeClaim", "secret", "emptyDir"}, f"not implemented: {source}"
+        kinds = {"persistentVolumeClaim", "secret", "projected", "emptyDir"}
+        assert source.keys() - {"name"} <= kinds, f"not implemented: {source}"
         claim = source.get("persistentVolumeClaim")
         volume = self.objects.claim(claim["claimName"]) if claim else self.dir / mount["name"]
         volume.mkdir(exist_ok=True)
         os.chown(volume, 0, group)
-        if "secret" in source:
+        if "secret" in source or "projected" in source:
             volume.chmod(0o755)
-            self._secrets.append(SecretVolume(volume, source["secret"], group))
+            self._file_volumes.append(FileVolume(volume, self.document, source, group))
         else:
             volume.chmod(0o2770)
         self.mount(mount["mountPath"], volume, "ro" if mount.get("readOnly") else "rw")
 
-    def update_secrets(self) -> None:
-        for volume in self._secrets:
+    def update_files(self) -> None:
+        for volume in self._file_volumes:
             volume.update(self.objects)
 
     def start(self) -> None:
         """As in Kubernetes, each start reads the config maps again, and a variable can refer to those before it."""
-        self.update_secrets()
+        self.update_files()
         environment: dict[str, str] = {}
         for variable in self.container.get("env", []):
             if "valueFrom" in variable:
@@ -130,6 +161,11 @@ class Pod(Container):
         return self.request(self.ports[get["port"]], "GET", get["path"], tls=get["scheme"] == "HTTPS", timeout=timeout)[
             0
         ]
+
+
+def _select(data: Files, source: Document) -> Files:
+    everything = [{"key": key, "path": key} for key in data]
+    return {item["path"]: data[item["key"]] for item in source.get("items", everything)}
 
 
 def _expand(text: str, environment: dict[str, str]) -> str:

@@ -35,6 +35,9 @@ class Manifest:
     def claim(self, name: str) -> pathlib.Path:
         return self.dir / name
 
+    def token(self, pod: Document, projection: Document) -> str:
+        raise AssertionError("only an API server issues the tokens of service accounts")
+
 
 def by_name(documents: list[Document], kind: str) -> dict[str, Document]:
     return {document["metadata"]["name"]: document for document in documents if document["kind"] == kind}

@@ -3,6 +3,10 @@ replicas: 5
 image: {tag: test, pullSecrets: [{name: registry}]}
 settings: {limits.inflight_appends: 1000000, log_output.format: json}
 tls: {secret: certificates, administrators: [ann, bob]}
+logins:
+  kubernetesIssuer: https://kubernetes.default.svc.cluster.local
+  issuers:
+    - {name: corp, url: "https://login.example.com", claims: [sub, groups], caSecret: corp-authority}
 storage: {class: fast}
 zones: {enabled: true}
 topologySpreadConstraints: [{maxSkew: 2, topologyKey: rack, whenUnsatisfiable: ScheduleAnyway}]
@@ -26,6 +30,8 @@ tolerations: [{operator: Exists}]
 priorityClassName: high
 gateway:
   enabled: true
+  certificateSecret: gateway-certificate
+  caSecret: gateway-authority
   extraArgs: [--timeout, 30]
   podAnnotations: {a: b}
   nodeSelector: {disk: any}
@@ -37,6 +43,7 @@ gateway:
     tokenSecret: kafka-token
     certificateSecret: kafka-certificate
     transactions: true
+    externalListener: {serviceType: NodePort, host: machines.example.com, certificateSecret: external-certificate}
     external: {domain: kafka.example.com, serviceType: LoadBalancer, annotations: {dns: "{host}"}}
     extraArgs: [--timeout, 30]
     serviceAccount: {create: true}
@@ -56,7 +63,7 @@ archive:
 mirror:
   links: [{name: dr, fromSecret: site-eu}, {name: Carts_from.Asia, fromSecret: site-asia}]
   replicas: 2
-  tokenSecret: mirror-token
+  serviceAccountLogin: true
   serviceAccount: {create: true}
   extraArgs: [--timeout, 30]
   podAnnotations: {a: b}

@@ -14,12 +14,13 @@ from containers import network
 from .platform import Kubernetes, kubernetes
 from .release import ADMIN_VALUES, Release
 from .scenario import Scenario
-from .steps import manifests, nodes, services, upgrades
+from .steps import applications, manifests, nodes, services, upgrades
 
 STEPS: dict[str, Callable[[Scenario], None]] = {
     "admin": services.administer,
     "archiver": services.archive,
     "tokens": services.rotate_tokens,
+    "to-logins": services.change_to_logins,
     "pod-down": upgrades.with_a_pod_down,
     "zones": nodes.zones,
     "scale": nodes.grow_and_shrink,
@@ -27,7 +28,7 @@ STEPS: dict[str, Callable[[Scenario], None]] = {
     "volumes": nodes.grow_volumes,
     "mirror": services.mirror,
 }
-ALL_STEPS = ["manifests", "upgrade", *STEPS]
+ALL_STEPS = ["manifests", "applications", "upgrade", *STEPS]
 BEGAN = time.monotonic()
 
 
@@ -40,7 +41,10 @@ def run_steps(cluster: Kubernetes, options: argparse.Namespace) -> None:
     if "manifests" in steps:
         title("manifests")
         manifests.accepted(Release(cluster, "dry-run", options.chart))
-    if steps == {"manifests"}:
+    if "applications" in steps:
+        title("applications")
+        applications.connect(Release(cluster, "logs", options.chart))
+    if steps <= {"manifests", "applications"}:
         return
 
     title("install")

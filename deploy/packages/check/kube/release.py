@@ -48,6 +48,12 @@ def read_files(folder: pathlib.Path) -> Files:
     return {file.name: file.read_bytes() for file in folder.iterdir()}
 
 
+def create_namespace(kubernetes: Kubernetes, name: str) -> None:
+    # The API server refuses every pod that violates the strictest Pod Security Standard, and warns of its workload.
+    labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
+    kubernetes.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": name, "labels": labels}})
+
+
 class Release:
     def __init__(self, kubernetes: Kubernetes, namespace: str, chart: pathlib.Path) -> None:
         """Creates the namespace, and the secrets with the certificates of the nodes and the administrator."""
@@ -56,9 +62,7 @@ class Release:
         self.chart = chart
         self.dir = kubernetes.dir / namespace
         self.dir.mkdir()
-        # The API server refuses every pod that violates the strictest Pod Security Standard, and warns of its workload.
-        labels = {f"pod-security.kubernetes.io/{mode}": "restricted" for mode in ("enforce", "warn")}
-        kubernetes.api.call("POST", "/api/v1/namespaces", {"metadata": {"name": namespace, "labels": labels}})
+        create_namespace(kubernetes, namespace)
         self.authority = Authority(self.dir)
         self.put_secret("certificates", read_files(self.authority.issue("nodes", f"DNS:*.{NAME}.{namespace}.svc")))
         self.administrator = self.authority.issue(ADMINISTRATOR)
@@ -77,6 +81,9 @@ class Release:
     def put_secret(self, name: str, files: Files) -> None:
         data = {key: base64.b64encode(content).decode() for key, content in files.items()}
         self.apply({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}, "data": data})
+
+    def put_certificate(self, name: str, *hosts: str) -> None:
+        self.put_secret(name, read_files(self.authority.issue(name, *hosts)))
 
     def put_token(self, principal: str) -> str:
         """Issues a token, and stores it in the secret PRINCIPAL-token."""
@@ -112,6 +119,16 @@ class Release:
         [port] = found["spec"]["ports"]
         return f"{service}.{self.namespace}.svc", port["port"]
 
+    def kubernetes_issuer(self) -> str:
+        return str(json.loads(self.kubectl("get", "--raw", "/.well-known/openid-configuration"))["issuer"])
+
+    def login(self, account: str, namespace: str | None = None) -> str:
+        """The login of a service account, for `quorate access`."""
+        return f"k8s:sub=system:serviceaccount:{namespace or self.namespace}:{account}"
+
+    def install_without_waiting(self, values: Document) -> None:
+        run(*self._helm("install", NAME, str(self.chart), self._values(COMMON_VALUES | values)))
+
     def install(self, values: Document, chart: pathlib.Path | None = None) -> None:
         chart = chart or self.chart
         run(*self._helm("install", NAME, str(chart), "--wait", self._values(COMMON_VALUES | values)))
@@ -128,6 +145,10 @@ class Release:
     def roll_back(self, what: str) -> None:
         run(*self._helm("rollback", NAME, "--wait"))
         self.wait_until_ready(what)
+
+    def uninstall(self) -> None:
+        run(*self._helm("uninstall", NAME))
+        eventually(f"the pods in {self.namespace} are gone", lambda: not self.pods())
 
     def _helm(self, *arguments: str) -> list[str]:
         return ["helm", "--namespace", self.namespace, *arguments, f"--timeout={DEADLINE_S}s"]

@@ -1,4 +1,4 @@
-"""The release on which all steps work: three nodes, both kinds of gateways and the admin pod, under load."""
+"""The release on which most steps work: three nodes, both kinds of gateways and the admin pod, under load."""
 
 import pathlib
 
@@ -7,7 +7,7 @@ from pod import Document
 
 from .load import PRINCIPAL, TOPIC, HttpWriter, KafkaWriter, SdkWriter, Writer
 from .platform import Kubernetes
-from .release import NAME, Release, read_files
+from .release import NAME, Release
 
 KAFKA_RULES = ("--allow=read,append,create,fence,trim,configure:_kafka/*", "--allow=observe", "--allow=view:*")
 
@@ -37,7 +37,7 @@ class Scenario:
         release.admin("access", "add", "kafka", *KAFKA_RULES)
         self.tokens["kafka"] = release.put_token("kafka")
         names = (f"DNS:{NAME}-kafka.{release.namespace}.svc", f"DNS:*.{NAME}-kafka-brokers.{release.namespace}.svc")
-        release.put_secret("kafka-certificate", read_files(release.authority.issue("kafka", *names)))
+        release.put_certificate("kafka-certificate", *names)
         kafka = {"enabled": True, "tokenSecret": "kafka-token", "certificateSecret": "kafka-certificate"}
         release.upgrade("the Kafka gateways are ready", {"gateway": {"kafka": kafka}})
         assert not release.touched_since(before), "adding Kafka has restarted other pods"
@@ -45,14 +45,10 @@ class Scenario:
         self.writers.append(self.kafka)
 
     def check_health(self) -> None:
-        """The loads continue, and containers have exited only when they were deleted, and cleanly."""
+        """The loads continue, and no container has failed."""
         for writer in self.writers:
             writer.wait_for_progress()
-        exits = self.kubernetes.kubelet.exits
-        while exits:
-            ended = exits.pop(0)
-            is_expected = ended.belongs_to_job or ended.pod in self.may_exit
-            assert is_expected or (ended.was_deleted and ended.code == 0), f"a container has failed: {ended}"
+        self.kubernetes.kubelet.check_exits(self.may_exit)
         self.may_exit = set()
 
     def finish(self) -> None:

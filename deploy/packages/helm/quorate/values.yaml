@@ -24,6 +24,20 @@ tls:
   # The principals that may do everything in a new cluster: names of client certificates.
   administrators: []
 
+# Identity providers whose JWTs the nodes accept in place of tokens. They need tls.secret. A JWT allows nothing until
+# an administrator gives its subject to a principal, with `quorate access add NAME --login`.
+logins:
+  # Trusts the service accounts of this Kubernetes cluster, under the name k8s. Set it to the field `issuer` of
+  #   kubectl get --raw /.well-known/openid-configuration
+  # The nodes fetch the keys from the API server, with their own service account.
+  kubernetesIssuer: ""
+  # The audience that those tokens must have, and the default for `issuers`. RELEASE.NAMESPACE.svc, if empty.
+  audience: ""
+  # Other providers, for example: [{ name: corp, url: "https://login.example.com", claims: [sub, groups] }]
+  # Each may also have `audience`, `keys`, `tokenFile` and `clockSkewSeconds`, as in the setting auth.issuers, and
+  # `caSecret`: a secret with ca.crt, if the provider's certificate is from a private authority.
+  issuers: []
+
 storage:
   # Kubernetes refuses to change these two in a StatefulSet. The manual says how to grow the volumes.
   size: 10Gi
@@ -113,13 +127,18 @@ podMonitor:
   cluster: ""
   interval: 15s
 
-# The HTTP gateway, as the service RELEASE-gateway at port 7180. It speaks no TLS to its callers, and has no
-# credentials of its own. Of `tls.secret`, the pods of all services get only ca.crt.
+# The HTTP gateway, as the service RELEASE-gateway at port 7180. It has no credentials of its own. Of `tls.secret`,
+# the pods of all services get only ca.crt.
 gateway:
   enabled: false
   replicas: 2
   # Whether callers without a token are refused. If null, they are when tls.secret is set; tokens need TLS.
   requireToken: null
+  # A secret with tls.crt, tls.key and ca.crt, with which the gateway and its console serve HTTPS instead of HTTP. The
+  # certificate has to be for RELEASE-gateway.NAMESPACE.svc, and for any other name that callers use.
+  certificateSecret: ""
+  # A secret with the ca.crt of that certificate, if its own secret has none.
+  caSecret: ""
   # How long a pod that is being stopped still serves, so that Kubernetes can take it out of the service first.
   stopDelaySeconds: 5
   # More options of `quorate gateway`, for example: ["--allow-origin=https://app.example.com", "--timeout=30s"]
@@ -141,6 +160,9 @@ gateway:
     # `read,append,create,fence,trim,configure:_kafka/*`, `observe`, `view` on all logs for the metrics of consumer lag,
     # and `delegate` if clients have certificates.
     tokenSecret: ""
+    # Or log in with the pods' service account; see `logins`. Unless serviceAccount.name is set, the chart creates the
+    # account RELEASE-kafka.
+    serviceAccountLogin: false
     # Whether clients must authenticate. If null, they must when tls.secret is set. With false, anybody who reaches the
     # port acts with the gateway's token.
     requireToken: null
@@ -150,8 +172,31 @@ gateway:
     # A secret with the ca.crt of that certificate, if its own secret has none.
     caSecret: ""
     transactions: false
-    # For clients outside Kubernetes, like `external` above. All clients are told to use POD.DOMAIN:9092. The bootstrap
-    # service gets the same type and annotations as the services of the pods.
+    # A second listener, for clients outside Kubernetes. Clients inside keep their addresses and their security.
+    externalListener:
+      # LoadBalancer, NodePort or ClusterIP turns it on, with the bootstrap service RELEASE-kafka-external and a service
+      # POD-external for each gateway.
+      serviceType: ""
+      # With LoadBalancer and ClusterIP, clients are told to use SERVICE.DOMAIN:PORT.
+      domain: ""
+      port: 9094
+      # With NodePort, they are told to use this name or address, which must lead to machines of this Kubernetes cluster.
+      host: ""
+      # The node port of the first gateway, which must end in 0. Up to nine more follow it, and the bootstrap service
+      # has the port before it.
+      firstNodePort: 30010
+      # As in `external` above.
+      annotations: {}
+      sourceRanges: []
+      # `required`: a token or a client certificate. `certificate`: only a client certificate. `optional`: anybody who
+      # reaches the port acts as the gateway. If empty, it is required when tls.secret is set.
+      login: ""
+      # As above, for *.DOMAIN or the host. If empty, this listener uses the certificate above, which then needs those
+      # names too.
+      certificateSecret: ""
+      caSecret: ""
+    # Moves the listener at port 9092 outside, like `external` above: all clients, also those inside Kubernetes, are told
+    # to use POD.DOMAIN:9092. The bootstrap service gets the same type and annotations as the services of the pods.
     external:
       domain: ""
       serviceType: ""
@@ -194,6 +239,8 @@ archive:
     # waits for it. The token's principal needs `read` and `configure` on all logs, and `access` to archive the
     # hashes of tokens with --tokens.
     tokenSecret: ""
+    # Or log in with the pod's service account, as in `gateway.kafka`. The account is RELEASE-archiver.
+    serviceAccountLogin: false
     # More options, for example: ["--keep=30d"]. Without --keep, nothing is ever deleted from the archive.
     extraArgs: []
     resources:
@@ -224,6 +271,8 @@ mirror:
   # A secret with the key `token`, for a cluster with tls.administrators. The token's principal needs `replicate` on the
   # links' logs.
   tokenSecret: ""
+  # Or log in to this cluster with the pods' service account, as in `gateway.kafka`. The account is RELEASE-mirror.
+  serviceAccountLogin: false
   # More options, for example: ["--output=json"]
   extraArgs: []
   resources:

@@ -5,7 +5,8 @@ api.py             calls and watches the API server
 scheduler.py       stands in for the scheduler and for a provisioner of volumes
 kubelet.py         stands in for the kubelets of all machines, with a worker.py for each pod
 streams.py         the kubelet's port, for kubectl exec and kubectl logs
-names.py           stands in for the cluster's DNS and for kube-proxy
+names.py           stands in for the cluster's DNS, and for load balancers
+node_ports.py      stands in for kube-proxy at the machines' ports
 """
 
 import contextlib
@@ -18,6 +19,7 @@ from containers import Network, run
 from . import control_plane, names, streams
 from .api import Api, Watch
 from .kubelet import Kubelet
+from .node_ports import NodePorts
 from .scheduler import Scheduler
 
 
@@ -33,7 +35,10 @@ class Kubernetes:
 def kubernetes(network: Network, images: pathlib.Path) -> Iterator[Kubernetes]:
     assert not run("ip", "route", "show", "default"), "the network has a route to the outside"
     api, certificate = control_plane.start(network.dir / "kubernetes")
-    names.NameServer(api)
+    services = Watch(api, "/api/v1/services")
+    slices = Watch(api, "/apis/discovery.k8s.io/v1/endpointslices")
+    names.NameServer(services, slices)
+    NodePorts(services, slices)
     # The test's own clients resolve names as a pod does.
     names.configure_resolver(network.dir / "resolv.conf", "default")
     run("mount", "--bind", str(network.dir / "resolv.conf"), "/etc/resolv.conf")

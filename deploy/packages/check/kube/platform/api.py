@@ -11,7 +11,8 @@ from http import HTTPStatus
 from containers import HOST
 from pod import Document
 
-PORT = 26443
+# That of the service `kubernetes`, because its name leads directly to the API server.
+PORT = 443
 
 
 class ApiError(Exception):

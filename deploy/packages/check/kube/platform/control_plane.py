@@ -7,12 +7,14 @@ import secrets
 import subprocess
 
 from authority import Authority
-from containers import HOST, wait_for
+from containers import HOST, run, wait_for
 
 from .api import PORT, Api, ApiError, in_background
 
 ETCD = "http://127.0.0.1:26379"
 ETCD_PEERS = "http://127.0.0.1:26380"
+# As with kubeadm.
+ISSUER = "https://kubernetes.default.svc.cluster.local"
 # The others manage machines, clouds and volumes, which don't exist here.
 CONTROLLERS = (
     "deployment",
@@ -22,6 +24,7 @@ CONTROLLERS = (
     "job",
     "pvc-protection",
     "replicaset",
+    "root-ca-cert-publisher",
     "serviceaccount",
     "statefulset",
 )
@@ -31,7 +34,9 @@ def start(dir: pathlib.Path) -> tuple[Api, pathlib.Path]:
     """Points KUBECONFIG at the new cluster. Returns a client, and a folder with a certificate for this host."""
     dir.mkdir()
     authority = Authority(dir)
-    certificate = authority.issue("control-plane", f"IP:{HOST}")
+    certificate = authority.issue("control-plane", f"IP:{HOST}", "DNS:kubernetes.default.svc")
+    signing_key = dir / "service-accounts.key"
+    run("openssl", "genrsa", "-out", str(signing_key), "2048")
     token = secrets.token_hex(16)
     (dir / "tokens").write_text(f"{token},operator,operator,system:masters\n")
     kubeconfig = {
@@ -70,9 +75,9 @@ def start(dir: pathlib.Path) -> tuple[Api, pathlib.Path]:
         f"--tls-private-key-file={certificate}/tls.key",
         f"--token-auth-file={dir}/tokens",
         "--authorization-mode=RBAC",
-        "--service-account-issuer=https://kubernetes.default.svc",
-        f"--service-account-key-file={certificate}/tls.crt",
-        f"--service-account-signing-key-file={certificate}/tls.key",
+        f"--service-account-issuer={ISSUER}",
+        f"--service-account-key-file={signing_key}",
+        f"--service-account-signing-key-file={signing_key}",
         "--service-cluster-ip-range=198.51.100.0/24",
         "--kubelet-preferred-address-types=InternalIP",
         # The WebSocket of kubectl exec then reaches streams.py as it is, instead of as SPDY.
@@ -85,6 +90,7 @@ def start(dir: pathlib.Path) -> tuple[Api, pathlib.Path]:
         "kube-controller-manager",
         f"--kubeconfig={dir}/kubeconfig",
         f"--controllers={','.join(CONTROLLERS)}",
+        f"--root-ca-file={authority.certificate}",
         "--leader-elect=false",
         "--secure-port=0",
     )

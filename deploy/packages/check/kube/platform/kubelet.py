@@ -3,12 +3,13 @@
 import base64
 import pathlib
 import threading
+from http import HTTPStatus
 
 from containers import Network
 from pod import Document, Files, Pod
 
 from . import names
-from .api import Api, Watch, in_background
+from .api import Api, ApiError, Watch, in_background
 from .worker import Exit, MissingObjectError, Worker
 
 
@@ -22,7 +23,7 @@ class Kubelet:
         self.claims = claims
         self.secrets = Watch(api, "/api/v1/secrets")
         self.config_maps = Watch(api, "/api/v1/configmaps")
-        self.exits: list[Exit] = []
+        self._exits: list[Exit] = []
         self._containers: dict[str, Pod] = {}
         self._workers: list[threading.Thread] = []
         self._closing = threading.Event()
@@ -31,6 +32,13 @@ class Kubelet:
     def container(self, namespace: str, name: str) -> Pod | None:
         pod = self.pods.get(namespace, name)
         return self._containers.get(pod["metadata"]["uid"]) if pod else None
+
+    def check_exits(self, may_exit: set[str]) -> None:
+        """Since the last call, containers have exited only when they were deleted, and cleanly."""
+        while self._exits:
+            ended = self._exits.pop(0)
+            is_expected = ended.belongs_to_job or ended.pod in may_exit
+            assert is_expected or (ended.was_deleted and ended.code == 0), f"a container has failed: {ended}"
 
     def close(self) -> None:
         """No container starts after this. Those that run are left to the network."""
@@ -56,7 +64,7 @@ class Kubelet:
         names.configure_resolver(container.dir / "resolv.conf", namespace)
         container.mount("/etc/resolv.conf", container.dir / "resolv.conf", "ro")
         self._containers[metadata["uid"]] = container
-        worker = Worker(self.api, self.network, self.pods, pod=pod, container=container, on_exit=self.exits.append)
+        worker = Worker(self.api, self.network, self.pods, pod=pod, container=container, on_exit=self._exits.append)
         self._workers.append(in_background(lambda: worker.run(self._closing)))
 
 
@@ -75,6 +83,22 @@ class NamespaceObjects:
         """A claim that is deleted and created again gets an empty folder."""
         uid = self._get(self._kubelet.claims, name)["metadata"]["uid"]
         return self._kubelet.network.dir / f"claim.{name}.{uid}"
+
+    def token(self, pod: Document, projection: Document) -> str:
+        metadata = pod["metadata"]
+        request = {
+            "audiences": [projection["audience"]] if "audience" in projection else [],
+            "expirationSeconds": projection["expirationSeconds"],
+            "boundObjectRef": {"apiVersion": "v1", "kind": "Pod", "name": metadata["name"], "uid": metadata["uid"]},
+        }
+        path = f"/api/v1/namespaces/{self._namespace}/serviceaccounts/{pod['spec']['serviceAccountName']}/token"
+        try:
+            return str(self._kubelet.api.call("POST", path, {"spec": request})["status"]["token"])
+        except ApiError as error:
+            # The pod was deleted or replaced before it could start.
+            if error.status in (HTTPStatus.NOT_FOUND, HTTPStatus.CONFLICT):
+                raise MissingObjectError(metadata["name"]) from error
+            raise
 
     def _get(self, watch: Watch, name: str) -> Document:
         found = watch.get(self._namespace, name)

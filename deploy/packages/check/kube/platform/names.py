@@ -1,6 +1,7 @@
 """A DNS server for services and their pods, which answers from the control plane's endpoint slices.
 
-There is no proxy. The name of a service with a cluster IP resolves to its ready pods, like that of a headless one.
+There are no cluster IPs and no load balancers. The name of a service resolves to its ready pods, like that of a
+headless one, and so does the name in a load balancer's annotation for ExternalDNS.
 """
 
 import pathlib
@@ -10,9 +11,10 @@ import struct
 
 from containers import HOST
 
-from .api import Api, Watch, in_background
+from .api import Watch, in_background
 
 DOMAIN = "svc.cluster.local"
+HOST_ANNOTATION = "external-dns.alpha.kubernetes.io/hostname"
 HEADER_BYTES = 12
 TYPE_A = 1
 CLASS_INTERNET = 1
@@ -29,8 +31,9 @@ def configure_resolver(file: pathlib.Path, namespace: str) -> None:
 
 
 class NameServer:
-    def __init__(self, api: Api) -> None:
-        self._slices = Watch(api, "/apis/discovery.k8s.io/v1/endpointslices")
+    def __init__(self, services: Watch, slices: Watch) -> None:
+        self._services = services
+        self._slices = slices
         self._socket = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
         self._socket.bind((HOST, 53))
         in_background(self._run)
@@ -56,6 +59,7 @@ class NameServer:
         return query[:2] + struct.pack(">HHHHH", flags, 1, len(records), 0, 0) + question + b"".join(records)
 
     def _addresses(self, name: str) -> list[str]:
+        name = self._load_balancers().get(name, name)
         addresses = []
         for endpoint_slice in self._slices.all():
             metadata = endpoint_slice["metadata"]
@@ -66,3 +70,13 @@ class NameServer:
                     addresses += endpoint["addresses"]
         random.shuffle(addresses)
         return addresses
+
+    def _load_balancers(self) -> dict[str, str]:
+        """The name of each load balancer's service, by its name outside Kubernetes."""
+        names = {}
+        for service in self._services.all():
+            metadata = service["metadata"]
+            host = metadata.get("annotations", {}).get(HOST_ANNOTATION)
+            if host and service["spec"]["type"] == "LoadBalancer":
+                names[host] = f"{metadata['name']}.{metadata['namespace']}.{DOMAIN}"
+        return names

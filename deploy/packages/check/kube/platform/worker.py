@@ -126,7 +126,7 @@ class Worker:
         elif not self._startup.passes:
             self._startup.run_if_due()
         else:
-            self._container.update_secrets()
+            self._container.update_files()
             self._liveness.run_if_due()
             self._readiness.run_if_due()
             self._is_ready = self._readiness.passes

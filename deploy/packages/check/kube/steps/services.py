@@ -1,4 +1,4 @@
-"""The admin pod, the archiver and the mirror, and the rotation of the services' tokens."""
+"""The admin pod, the archiver and the mirror, and changes of the services' credentials."""
 
 import json
 import time
@@ -31,16 +31,20 @@ def _is_healthy(release: Release) -> bool:
 
 def archive(scenario: Scenario) -> None:
     release = scenario.release
-    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
-    release.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": "backup"}, "spec": claim})
+    create_claim(release, "backup")
     release.admin("access", "add", "archiver", "--allow=read,configure:*")
     scenario.tokens["archiver"] = release.put_token("archiver")
     archiver = {"enabled": True, "tokenSecret": "archiver-token"}
     release.upgrade("the archiver is ready", {"archive": {"claim": "backup", "archiver": archiver}})
-    _wait_for_archiver(release, "the archive is current")
+    wait_for_archiver(release, "the archive is current")
 
 
-def _wait_for_archiver(release: Release, what: str) -> None:
+def create_claim(release: Release, name: str) -> None:
+    claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}
+    release.apply({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "metadata": {"name": name}, "spec": claim})
+
+
+def wait_for_archiver(release: Release, what: str) -> None:
     """Waits until the archive has everything that was written before this call."""
     now_ms = time.time() * 1000
 
@@ -63,7 +67,7 @@ def rotate_tokens(scenario: Scenario) -> None:
         _wait_for_token(release, f"quorate-{principal}", new)
         release.admin("access", "revoke", principal, f"--token={old}")
 
-    _wait_for_archiver(release, "the archiver continues after its old token was revoked")
+    wait_for_archiver(release, "the archiver continues after its old token was revoked")
     # A gateway stores a consumer group with its own token.
     run("timeout", "300", *scenario.kafka.kcat, "-G", "rotated", "-X", "auto.offset.reset=earliest", "-c", "1", TOPIC)
     release.wait_until_ready("the Kafka gateways serve a new group, and all pods are ready")
@@ -77,6 +81,20 @@ def _wait_for_token(release: Release, workload: str, token: str) -> None:
         f"the pods of {workload} have their new token",
         lambda: all(container and (container.dir / "token/token").read_text() == token for container in containers),
     )
+
+
+def change_to_logins(scenario: Scenario) -> None:
+    """A running cluster begins to trust service accounts, and its Kafka gateways give up their secret."""
+    release = scenario.release
+    release.upgrade("the nodes trust service accounts", {"logins": {"kubernetesIssuer": release.kubernetes_issuer()}})
+    release.admin("access", "login", "kafka", release.login(f"{NAME}-kafka"))
+    listener = {"serviceType": "ClusterIP", "domain": f"{release.namespace}.svc", "certificateSecret": "external"}
+    release.put_certificate("external", f"DNS:*.{release.namespace}.svc")
+    kafka = {"tokenSecret": "", "serviceAccountLogin": True, "externalListener": listener}
+    release.upgrade("the Kafka gateways log in, and have a second listener", {"gateway": {"kafka": kafka}})
+    release.admin("access", "revoke", "kafka", f"--token={scenario.tokens.pop('kafka')}")
+    run("timeout", "300", *scenario.kafka.kcat, "-G", "logins", "-X", "auto.offset.reset=earliest", "-c", "1", TOPIC)
+    release.wait_until_ready("they serve a new group after their token was revoked")
 
 
 def mirror(scenario: Scenario) -> None:

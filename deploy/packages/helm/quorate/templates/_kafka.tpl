@@ -14,23 +14,12 @@
 {{- if ternary .Values.tls.secret $given (kindIs "invalid" $given) }}true{{ end -}}
 {{- end -}}
 
-{{- /* The pod's name and its certificate for clients, in the form of "quorate.client". The argument is `gateway.kafka`. */ -}}
+{{- /* The variables that a gateway's addresses contain, in the form of "quorate.client". */ -}}
 {{- define "quorate.kafka" -}}
 env:
   - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
-{{- if .certificateSecret }}
-mounts:
-  - { name: kafka, mountPath: /etc/quorate/kafka, readOnly: true }
-  - { name: kafka-ca, mountPath: /etc/quorate/kafka-ca, readOnly: true }
-volumes:
-  - name: kafka
-    secret:
-      secretName: {{ quote .certificateSecret }}
-      defaultMode: 0440
-      items: [{ key: tls.crt, path: tls.crt }, { key: tls.key, path: tls.key }]
-  - name: kafka-ca
-    secret:
-      secretName: {{ .caSecret | default .certificateSecret | quote }}
-      items: [{ key: ca.crt, path: ca.crt }]
-{{- end }}
+  {{- if eq ((.Values.gateway.kafka.externalListener).serviceType | default "") "NodePort" }}
+  - name: POD_INDEX
+    valueFrom: { fieldRef: { fieldPath: "metadata.labels['apps.kubernetes.io/pod-index']" } }
+  {{- end }}
 {{- end -}}

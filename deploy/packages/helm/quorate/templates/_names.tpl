@@ -23,6 +23,10 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{ include "quorate.name" . }}-gateway
 {{- end -}}
 
+{{- define "quorate.gateway.scheme" -}}
+{{- if .Values.gateway.certificateSecret }}https{{ else }}http{{ end -}}
+{{- end -}}
+
 {{- /* Its own name keeps the gateway out of the nodes' service, anti-affinity and disruption budget. */ -}}
 {{- define "quorate.gateway.selector" -}}
 app.kubernetes.io/name: quorate-gateway

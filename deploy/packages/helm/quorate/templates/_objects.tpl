@@ -2,7 +2,7 @@
 
 {{- /* Arguments: `root`, `own`, and the workload's `name`. */ -}}
 {{- define "quorate.account" -}}
-{{- if (.own.serviceAccount).create }}
+{{- if include "quorate.createsAccount" .own }}
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -11,7 +11,7 @@ metadata:
   labels:
     app.kubernetes.io/instance: {{ .root.Release.Name }}
     {{- include "quorate.release" .root | nindent 4 }}
-  {{- with .own.serviceAccount.annotations }}
+  {{- with (.own.serviceAccount).annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
 automountServiceAccountToken: false
@@ -39,11 +39,12 @@ spec:
 {{- end -}}
 
 {{- /*
-A service for callers outside Kubernetes, whose DNS name is NAME.DOMAIN. Arguments: `external` (the values), `name`,
-`labels`, `selector`, `port`, `portName`, and `onePod`, which is true if it leads only to the pod of the same name.
+A service for callers outside Kubernetes, whose DNS name is NAME.DOMAIN unless the values have a `host`. Arguments:
+`external` (the values), `name`, `labels`, `selector`, `port`, `portName`, `nodePort` if it has a fixed one, and `pod` if
+it leads only to that pod.
 */ -}}
 {{- define "quorate.externalService" }}
-{{- $host := printf "%s.%s" .name .external.domain }}
+{{- $host := .external.host | default (printf "%s.%s" .name .external.domain) }}
 ---
 apiVersion: v1
 kind: Service
@@ -61,15 +62,20 @@ spec:
   {{- if and .external.sourceRanges (eq .external.serviceType "LoadBalancer") }}
   loadBalancerSourceRanges: {{- toYaml .external.sourceRanges | nindent 4 }}
   {{- end }}
-  {{- if .onePod }}
+  {{- if .pod }}
   # The other pods call this address before the pod is ready, and while it stops.
   publishNotReadyAddresses: true
   {{- end }}
   selector:
     {{- .selector | nindent 4 }}
-    {{- if .onePod }}
-    statefulset.kubernetes.io/pod-name: {{ .name }}
+    {{- with .pod }}
+    statefulset.kubernetes.io/pod-name: {{ . }}
     {{- end }}
   ports:
-    - { name: {{ .portName }}, port: {{ .port }}, targetPort: {{ .portName }} }
+    - name: {{ .portName }}
+      port: {{ .port }}
+      targetPort: {{ .portName }}
+      {{- with .nodePort }}
+      nodePort: {{ . }}
+      {{- end }}
 {{- end -}}

@@ -28,10 +28,18 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
 
+{{- /*
+Not empty if the chart creates a workload's account. The argument is `own`. A service doesn't log in with the namespace's
+default account, because every other pod would have its permissions.
+*/ -}}
+{{- define "quorate.createsAccount" -}}
+{{- if or (.serviceAccount).create (and .serviceAccountLogin (not (.serviceAccount).name)) }}true{{ end -}}
+{{- end -}}
+
 {{- /* Arguments: `own`, and the workload's `name`. Empty: the namespace's default account. */ -}}
 {{- define "quorate.accountName" -}}
-{{- $account := .own.serviceAccount | default dict -}}
-{{- if $account.create }}{{ $account.name | default .name }}{{ else }}{{ $account.name | default "" }}{{ end -}}
+{{- $given := (.own.serviceAccount).name -}}
+{{- if include "quorate.createsAccount" .own }}{{ $given | default .name }}{{ else }}{{ $given | default "" }}{{ end -}}
 {{- end -}}
 
 {{- /* Arguments: `root`, `own`, and the workload's `name`. */ -}}
@@ -94,6 +102,13 @@ topologySpreadConstraints:
 {{- if regexMatch "^0\\.[1-8]\\.0$" (toString .Values.image.tag) }}true{{ end -}}
 {{- end -}}
 
+{{- /* Refuses a value that releases before 0.10.0 can't honour. Arguments: `root`, and the `value`'s name. */ -}}
+{{- define "quorate.needsImage10" -}}
+{{- if regexMatch "^0\\.[1-9]\\.0$" (toString .root.Values.image.tag) -}}
+{{- fail (printf "%s needs an image of 0.10.0 or later: clear image.tag" .value) -}}
+{{- end -}}
+{{- end -}}
+
 {{- /* Arguments: `root` and `own`. */ -}}
 {{- define "quorate.container" -}}
 {{- $image := .root.Values.image -}}
@@ -123,12 +138,13 @@ readinessProbe:
 
 {{- /*
 What a pod of the program `quorate` needs to find and trust the nodes, and to authenticate, as YAML with the lists `env`,
-`mounts` and `volumes`. Arguments: `root`, `endpoints` (a key of the nodes' config map), and `tokenSecret`.
+`mounts` and `volumes`. Arguments: `root`, `endpoints` (a key of the nodes' config map), and `own` if the pod has a token.
 
 A secret is always mounted as a folder, because Kubernetes never updates a file that is mounted with `subPath`.
 */ -}}
 {{- define "quorate.client" -}}
 {{- $tls := .root.Values.tls.secret -}}
+{{- $hasToken := or (.own).tokenSecret (.own).serviceAccountLogin -}}
 env:
   {{- with .endpoints }}
   - name: QUORATE_ENDPOINTS
@@ -137,14 +153,14 @@ env:
   {{- if $tls }}
   - { name: QUORATE_CA, value: /etc/quorate/tls/ca.crt }
   {{- end }}
-  {{- if .tokenSecret }}
+  {{- if $hasToken }}
   - { name: QUORATE_TOKEN_FILE, value: /etc/quorate/token/token }
   {{- end }}
 mounts:
   {{- if $tls }}
   - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
   {{- end }}
-  {{- if .tokenSecret }}
+  {{- if $hasToken }}
   - { name: token, mountPath: /etc/quorate/token, readOnly: true }
   {{- end }}
 volumes:
@@ -152,9 +168,38 @@ volumes:
   # Only the authority's certificate: with the key in this secret, the pod could act as a node.
   - { name: tls, secret: { secretName: {{ quote . }}, items: [{ key: ca.crt, path: ca.crt }] } }
   {{- end }}
-  {{- with .tokenSecret }}
+  {{- with (.own).tokenSecret }}
   - { name: token, secret: { secretName: {{ quote . }}, defaultMode: 0440, items: [{ key: token, path: token }] } }
   {{- end }}
+  {{- if (.own).serviceAccountLogin }}
+  - name: token
+    projected:
+      defaultMode: 0440
+      sources:
+        - serviceAccountToken: { path: token, audience: {{ include "quorate.logins.audience" .root | quote }} }
+  {{- end }}
+{{- end -}}
+
+{{- /*
+A certificate with which a service serves TLS, in the form of "quorate.client". It is in /etc/quorate/NAME, and its
+authority in /etc/quorate/NAME-ca. Arguments: `name`, and `own`, the values with `certificateSecret` and `caSecret`.
+*/ -}}
+{{- define "quorate.certificate" -}}
+{{- if .own.certificateSecret -}}
+mounts:
+  - { name: {{ .name }}, mountPath: /etc/quorate/{{ .name }}, readOnly: true }
+  - { name: {{ .name }}-ca, mountPath: /etc/quorate/{{ .name }}-ca, readOnly: true }
+volumes:
+  - name: {{ .name }}
+    secret:
+      secretName: {{ quote .own.certificateSecret }}
+      defaultMode: 0440
+      items: [{ key: tls.crt, path: tls.crt }, { key: tls.key, path: tls.key }]
+  - name: {{ .name }}-ca
+    secret:
+      secretName: {{ .own.caSecret | default .own.certificateSecret | quote }}
+      items: [{ key: ca.crt, path: ca.crt }]
+{{- end -}}
 {{- end -}}
 
 {{- /* The zone of a pod's machine, in the form of "quorate.client". */ -}}

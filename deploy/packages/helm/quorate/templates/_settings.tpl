@@ -1,7 +1,7 @@
 {{- /* One value of a setting. Helm reads a number as a float, which it would write as 1e+06. */}}
 {{- define "quorate.value" }}
 {{- if or (kindIs "map" .) (kindIs "slice" .) }}
-{{- fail "a list in `settings` may hold only text and numbers" }}
+{{- fail "a list in `settings` may hold only text and numbers; identity providers go into logins.issuers" }}
 {{- else if and (kindIs "float64" .) (eq (floor .) .) }}
 {{- int64 . }}
 {{- else }}

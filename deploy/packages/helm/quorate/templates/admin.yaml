@@ -26,7 +26,7 @@ volumes:
 {{- $name := printf "%s-admin" (include "quorate.name" .) -}}
 {{- $selector := include "quorate.admin.selector" . -}}
 {{- $workload := dict "root" . "own" $admin "name" $name "selector" $selector -}}
-{{- $client := include "quorate.client" (dict "root" . "endpoints" "first-endpoints" "tokenSecret" $admin.tokenSecret) -}}
+{{- $client := include "quorate.client" (dict "root" . "endpoints" "first-endpoints" "own" $admin) -}}
 # For the command line: kubectl exec deployment/{{ $name }} -- quorate status
 apiVersion: apps/v1
 kind: Deployment

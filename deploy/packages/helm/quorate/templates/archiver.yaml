@@ -1,8 +1,9 @@
 {{- /* The values have no `archive` after `helm upgrade --reuse-values` from a chart without it. */ -}}
 {{- $archiver := (.Values.archive).archiver | default dict -}}
 {{- if $archiver.enabled -}}
-{{- if and .Values.tls.administrators (not $archiver.tokenSecret) -}}
-{{- fail "with tls.administrators, the archiver needs archive.archiver.tokenSecret" -}}
+{{- include "quorate.logins.checkService" (dict "root" . "own" $archiver "path" "archive.archiver") -}}
+{{- if and .Values.tls.administrators (not (or $archiver.tokenSecret $archiver.serviceAccountLogin)) -}}
+{{- fail "with tls.administrators, the archiver needs archive.archiver.tokenSecret or serviceAccountLogin" -}}
 {{- end -}}
 {{- if and $archiver.tokenSecret (not .Values.tls.secret) -}}
 {{- fail "archive.archiver.tokenSecret needs tls.secret: the archiver sends no token in plaintext" -}}
@@ -10,7 +11,7 @@
 {{- $name := printf "%s-archiver" (include "quorate.name" .) -}}
 {{- $selector := include "quorate.archiver.selector" . -}}
 {{- $workload := dict "root" . "own" $archiver "name" $name "selector" $selector -}}
-{{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "tokenSecret" $archiver.tokenSecret) -}}
+{{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "own" $archiver) -}}
 {{- $store := include "quorate.archive" (dict "archive" .Values.archive "user" $archiver "writes" true) -}}
 apiVersion: apps/v1
 kind: Deployment

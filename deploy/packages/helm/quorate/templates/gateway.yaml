@@ -10,6 +10,13 @@
 {{- end -}}
 {{- $stopDelay := include "quorate.orDefault" (dict "value" $gateway.stopDelaySeconds "default" 5) | int -}}
 {{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints") -}}
+{{- if $gateway.certificateSecret -}}
+{{- include "quorate.needsImage10" (dict "root" . "value" "gateway.certificateSecret") -}}
+{{- else if $gateway.caSecret -}}
+{{- fail "gateway.caSecret needs gateway.certificateSecret" -}}
+{{- end -}}
+{{- $scheme := include "quorate.gateway.scheme" . -}}
+{{- $parts := list $client (include "quorate.zone" .) (include "quorate.certificate" (dict "name" "http" "own" $gateway)) -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -37,10 +44,15 @@ spec:
             - --stop-delay={{ $stopDelay }}s
             {{- end }}
             # The gateway answers a plain GET under a name with dots only if it knows that name.
-            - --allow-origin=http://{{ $name }}.{{ .Release.Namespace }}.svc:7180
-            - --allow-origin=http://{{ $name }}.{{ .Release.Namespace }}.svc.cluster.local:7180
+            - --allow-origin={{ $scheme }}://{{ $name }}.{{ .Release.Namespace }}.svc:7180
+            - --allow-origin={{ $scheme }}://{{ $name }}.{{ .Release.Namespace }}.svc.cluster.local:7180
             {{- if $requireToken }}
             - --require-token
+            {{- end }}
+            {{- if $gateway.certificateSecret }}
+            - --http-certificate=/etc/quorate/http/tls.crt
+            - --http-key=/etc/quorate/http/tls.key
+            - --http-ca=/etc/quorate/http-ca/ca.crt
             {{- end }}
             {{- range $gateway.extraArgs }}
             - {{ quote . }}
@@ -54,7 +66,7 @@ spec:
           livenessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, timeoutSeconds: 5, failureThreshold: 6 }
           readinessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, periodSeconds: 5, timeoutSeconds: 2 }
           {{- end }}
-      {{- include "quorate.pod.inputs" (dict "own" $gateway "parts" (list $client (include "quorate.zone" .))) | indent 6 }}
+      {{- include "quorate.pod.inputs" (dict "own" $gateway "parts" $parts) | indent 6 }}
 ---
 apiVersion: v1
 kind: Service
@@ -64,7 +76,7 @@ metadata:
 spec:
   selector: {{- $selector | nindent 4 }}
   ports:
-    - { name: http, port: 7180, targetPort: http }
+    - { name: {{ $scheme }}, port: 7180, targetPort: http }
 {{- include "quorate.serviceBudget" $workload }}
 {{- include "quorate.account" $workload }}
 {{- end }}

@@ -26,10 +26,10 @@ spec:
 {{- end }}
 {{- $service := dict "external" $external "labels" $labels "selector" $selector "port" 9092 "portName" "kafka" }}
 {{- /* The bootstrap service, and one for each pod. */}}
-{{- include "quorate.externalService" (set $service "name" $name) }}
-{{- $_ := set $service "onePod" true }}
+{{- include "quorate.externalService" (merge (dict "name" $name) $service) }}
 {{- range $ordinal := until (include "quorate.kafka.replicas" . | int) }}
-{{- include "quorate.externalService" (set $service "name" (printf "%s-%d" $name $ordinal)) }}
+{{- $pod := printf "%s-%d" $name $ordinal }}
+{{- include "quorate.externalService" (merge (dict "name" $pod "pod" $pod) $service) }}
 {{- end }}
 {{- else }}
 ---
@@ -44,5 +44,16 @@ spec:
   selector: {{- $selector | nindent 4 }}
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
+{{- end }}
+{{- with include "quorate.listener" . | fromYaml }}
+{{- $service := dict "external" . "labels" $labels "selector" $selector "port" (int .port) "portName" "external" }}
+{{- $firstNodePort := ternary (int .firstNodePort) 0 (eq .serviceType "NodePort") }}
+{{- $bootstrap := dict "name" (printf "%s-external" $name) "nodePort" (and $firstNodePort (sub $firstNodePort 1)) }}
+{{- include "quorate.externalService" (merge $bootstrap $service) }}
+{{- range $ordinal := until (include "quorate.kafka.replicas" $ | int) }}
+{{- $pod := printf "%s-%d" $name $ordinal }}
+{{- $ofPod := dict "name" (printf "%s-external" $pod) "pod" $pod "nodePort" (and $firstNodePort (add $firstNodePort $ordinal)) }}
+{{- include "quorate.externalService" (merge $ofPod $service) }}
+{{- end }}
 {{- end }}
 {{- end }}

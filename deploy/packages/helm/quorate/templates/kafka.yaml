@@ -6,17 +6,24 @@
 {{- $_ := set $kafka "resources" ($kafka.resources | default (dict "requests" (dict "cpu" "250m" "memory" "512Mi"))) -}}
 {{- $workload := dict "root" . "own" $kafka "name" $name "selector" $selector -}}
 {{- $requireToken := include "quorate.kafka.requiresToken" . -}}
-{{- if and .Values.tls.administrators (not $kafka.tokenSecret) -}}
-{{- fail "with tls.administrators, the Kafka gateway needs gateway.kafka.tokenSecret" -}}
+{{- include "quorate.logins.checkService" (dict "root" . "own" $kafka "path" "gateway.kafka") -}}
+{{- $hasToken := or $kafka.tokenSecret $kafka.serviceAccountLogin -}}
+{{- if and .Values.tls.administrators (not $hasToken) -}}
+{{- fail "with tls.administrators, the Kafka gateway needs gateway.kafka.tokenSecret or serviceAccountLogin" -}}
 {{- end -}}
-{{- if and (or $kafka.tokenSecret $requireToken) (not .Values.tls.secret) -}}
+{{- if and (or $hasToken $requireToken) (not .Values.tls.secret) -}}
 {{- fail "gateway.kafka needs tls.secret for tokens: it sends no token to the nodes in plaintext" -}}
 {{- end -}}
 {{- $stopDelay := include "quorate.orDefault" (dict "value" $kafka.stopDelaySeconds "default" 5) | int -}}
-{{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "tokenSecret" $kafka.tokenSecret) -}}
+{{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "own" $kafka) -}}
 {{- if include "quorate.hasEarlierImage" . -}}
 {{- fail "gateway.kafka needs an image of 0.9.0 or later: clear image.tag" -}}
 {{- end -}}
+{{- include "quorate.listener.check" . -}}
+{{- $listener := include "quorate.listener" . | fromYaml -}}
+{{- $parts := list $client (include "quorate.zone" .) (include "quorate.kafka" .) -}}
+{{- $parts = append $parts (include "quorate.certificate" (dict "name" "kafka" "own" $kafka)) -}}
+{{- $parts = append $parts (include "quorate.certificate" (dict "name" "external" "own" $listener)) -}}
 # The gateways store nothing. They are a StatefulSet because clients call each of them by its name.
 apiVersion: apps/v1
 kind: StatefulSet
@@ -46,13 +53,16 @@ spec:
             - --stop-delay={{ $stopDelay }}s
             {{- if $requireToken }}
             - --require-token
-            {{- else if $kafka.tokenSecret }}
+            {{- else if $hasToken }}
             - --share-credentials
             {{- end }}
             {{- if $kafka.certificateSecret }}
             - --kafka-certificate=/etc/quorate/kafka/tls.crt
             - --kafka-key=/etc/quorate/kafka/tls.key
             - --kafka-ca=/etc/quorate/kafka-ca/ca.crt
+            {{- end }}
+            {{- if $listener }}
+            - {{ include "quorate.listener.option" . | quote }}
             {{- end }}
             {{- if $kafka.transactions }}
             - --kafka-transactions
@@ -62,10 +72,13 @@ spec:
             {{- end }}
           ports:
             - { name: kafka, containerPort: 9092 }
+            {{- if $listener }}
+            - { name: external, containerPort: 9094 }
+            {{- end }}
             - { name: metrics, containerPort: 7380 }
           # A gateway is ready only while it holds its lease.
           {{- include "quorate.container.probes" . | nindent 10 }}
-      {{- include "quorate.pod.inputs" (dict "own" $kafka "parts" (list $client (include "quorate.zone" .) (include "quorate.kafka" $kafka))) | indent 6 }}
+      {{- include "quorate.pod.inputs" (dict "own" $kafka "parts" $parts) | indent 6 }}
 {{- include "quorate.serviceBudget" $workload }}
 {{- include "quorate.account" $workload }}
 {{- end }}

@@ -3,13 +3,14 @@
 {{- /* The pods of all links have one service account. */ -}}
 {{- $common := dict "root" . "own" $mirror "name" (printf "%s-mirror" (include "quorate.name" .)) -}}
 {{- $replicas := hasKey $mirror "replicas" | ternary $mirror.replicas 1 | int -}}
-{{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "tokenSecret" $mirror.tokenSecret) -}}
+{{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "own" $mirror) -}}
 {{- range $mirror.links }}
 {{- if not (and .name .fromSecret) -}}
 {{- fail "each of mirror.links needs a name and a fromSecret" -}}
 {{- end -}}
-{{- if and $.Values.tls.administrators (not $mirror.tokenSecret) -}}
-{{- fail "with tls.administrators, mirrors need mirror.tokenSecret" -}}
+{{- include "quorate.logins.checkService" (dict "root" $ "own" $mirror "path" "mirror") -}}
+{{- if and $.Values.tls.administrators (not (or $mirror.tokenSecret $mirror.serviceAccountLogin)) -}}
+{{- fail "with tls.administrators, mirrors need mirror.tokenSecret or serviceAccountLogin" -}}
 {{- end -}}
 {{- if and $mirror.tokenSecret (not $.Values.tls.secret) -}}
 {{- fail "mirror.tokenSecret needs tls.secret: a mirror sends no token in plaintext" -}}

@@ -21,10 +21,11 @@ spec:
 {{- if and (eq $external.serviceType "LoadBalancer") (not $isClosed) (not $external.sourceRanges) }}
 {{- fail "load balancers would open the nodes to anybody: set tls.secret and tls.administrators, or external.sourceRanges" }}
 {{- end }}
-{{- $service := dict "external" $external "port" 7101 "portName" "client" "onePod" true }}
+{{- $service := dict "external" $external "port" 7101 "portName" "client" }}
 {{- $_ := set $service "labels" (include "quorate.labels" .) }}
 {{- $_ := set $service "selector" (include "quorate.selector" .) }}
 {{- range $ordinal := until (int .Values.replicas) }}
-{{- include "quorate.externalService" (set $service "name" (printf "%s-%d" (include "quorate.name" $) $ordinal)) }}
+{{- $pod := printf "%s-%d" (include "quorate.name" $) $ordinal }}
+{{- include "quorate.externalService" (merge (dict "name" $pod "pod" $pod) $service) }}
 {{- end }}
 {{- end }}

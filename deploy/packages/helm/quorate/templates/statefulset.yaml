@@ -2,7 +2,7 @@
 {{- $selector := include "quorate.selector" . -}}
 {{- $workload := dict "root" . "own" .Values "name" $name "selector" $selector -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.secret)) -}}
-{{- $parts := list (include "quorate.node" .) -}}
+{{- $parts := list (include "quorate.node" .) (include "quorate.logins" .) -}}
 {{- if ((.Values.archive).reads).enabled -}}
 {{- $arguments := dict "archive" .Values.archive "user" .Values.archive.reads "writes" false -}}
 {{- $parts = append $parts (include "quorate.archive" $arguments) -}}
