@@ -19,6 +19,7 @@ Environment:
   KAFKA_BROKERS 1 for a single broker, without replication [3]
   KAFKA_HEAP    the heap of each broker [1G, as in Kafka's start script]
   KAFKA_EXTRA   more lines for each broker's properties; they override the others
+  KAFKA_LIBS    for up: a folder with the jars of another release of Kafka
 TEXT
 }
 
@@ -28,7 +29,7 @@ HEAP=${KAFKA_HEAP:-1G}
 BROKERS=${KAFKA_BROKERS:-3}
 MAJORITY=$((BROKERS / 2 + 1))
 
-common=(-cp "$LIBS/*" -Djava.awt.headless=true -Djava.net.preferIPv4Stack=true
+common=(-cp "${KAFKA_LIBS:-$LIBS}/*" -Djava.awt.headless=true -Djava.net.preferIPv4Stack=true
   -Dlog4j2.configurationFile="$HERE/log4j2.properties")
 tool=(java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 "${common[@]}")
 # The options of Kafka's start script, without JMX.
@@ -96,7 +97,7 @@ wait_until_started() {
 
 up() {
   local dir=$1 port=$2 cluster n
-  fetched || die "Kafka's jars are missing" "bench/kafka/kafka.sh fetch"
+  [[ -n ${KAFKA_LIBS:-} ]] || fetched || die "Kafka's jars are missing" "bench/kafka/kafka.sh fetch"
   [[ -z $(ls -A "$dir" 2>/dev/null) ]] || die "$dir is not empty"
   for n in $(seq 0 $((BROKERS - 1))) $(seq 10 $((BROKERS + 9))); do
     ! listens $((port + n)) || die "port $((port + n)) is in use"

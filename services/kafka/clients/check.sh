@@ -11,7 +11,7 @@ OWN_SUITES=(franz-go-suite kafka-go-suite kafka-python-suite)
 EXACTLY_ONCE=(exactly-once-streams exactly-once-flink exactly-once-connect)
 ALL=(kcat franz-go sarama sarama-2.8 sarama-3.6 confluent-kafka kafka-python kafka-python-2.8 aiokafka kafkajs java
   kafkajs-reconnects kafka-go-reconnects console streams flink connect verifiable verifiable-kip-848 whole-topic
-  "${EXACTLY_ONCE[@]}" migration)
+  "${EXACTLY_ONCE[@]}" migration migration-3.9)
 
 usage() {
   cat <<TEXT
@@ -126,7 +126,7 @@ find_lacking() {
     kafkajs*) command -v npm >/dev/null || lacking=npm ;;
     whole-topic) { has_java && command -v go >/dev/null; } || lacking='a JDK, Maven and Go' ;;
     *connect) { has_java && has_postgres; } || lacking='a JDK, Maven and PostgreSQL' ;;
-    migration) { has_java && apt_install openssl:openssl; } || lacking='a JDK, Maven and openssl' ;;
+    migration*) { has_java && apt_install openssl:openssl; } || lacking='a JDK, Maven and openssl' ;;
     *) has_java || lacking='a JDK and Maven' ;;
   esac
 }
@@ -145,6 +145,7 @@ install() {
     *flink) build_java kafka Adapter; build_java flink UpperCase ;;
     *connect) build_java kafka; build_java plugins/debezium ;;
     migration) build_java kafka Adapter; build_java mirror; "$ROOT/bench/kafka/kafka.sh" fetch ;;
+    migration-3.9) build_java kafka Adapter; build_java kafka-3 ;;
     franz-go-suite) build_go_suite "$1" github.com/twmb/franz-go/pkg/kgo ;;
     kafka-go-suite) build_go_suite "$1" github.com/segmentio/kafka-go ;;
     kafka-python-suite)

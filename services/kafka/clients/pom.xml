@@ -9,6 +9,7 @@
     <kafka.version>4.4.0</kafka.version>
     <!-- Maven has no MirrorMaker 4.4.0. -->
     <mirror.version>4.3.1</mirror.version>
+    <kafka3.version>3.9.1</kafka3.version>
     <flink.version>2.2.1</flink.version>
   </properties>
   <profiles>
@@ -25,6 +26,25 @@
       <id>mirror</id>
       <dependencies>
         <dependency><groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>${mirror.version}</version></dependency>
+        <dependency><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId><version>2.25.5</version></dependency>
+      </dependencies>
+    </profile>
+    <!-- A broker, its tools and MirrorMaker. They log through Log4j 2, so that one configuration serves all releases. -->
+    <profile>
+      <id>kafka-3</id>
+      <dependencies>
+        <dependency>
+          <groupId>org.apache.kafka</groupId><artifactId>kafka_2.13</artifactId><version>${kafka3.version}</version>
+          <exclusions><exclusion><groupId>org.slf4j</groupId><artifactId>slf4j-reload4j</artifactId></exclusion></exclusions>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.kafka</groupId><artifactId>kafka-tools</artifactId><version>${kafka3.version}</version>
+          <exclusions><exclusion><groupId>org.slf4j</groupId><artifactId>slf4j-reload4j</artifactId></exclusion></exclusions>
+        </dependency>
+        <dependency>
+          <groupId>org.apache.kafka</groupId><artifactId>connect-mirror</artifactId><version>${kafka3.version}</version>
+          <exclusions><exclusion><groupId>org.slf4j</groupId><artifactId>slf4j-reload4j</artifactId></exclusion></exclusions>
+        </dependency>
         <dependency><groupId>org.apache.logging.log4j</groupId><artifactId>log4j-slf4j-impl</artifactId><version>2.25.5</version></dependency>
       </dependencies>
     </profile>

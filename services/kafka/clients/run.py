@@ -27,6 +27,7 @@ from suite import (
     whole_topic,
 )
 from suite.processes import Failure
+from suite.releases import KAFKA_3, KAFKA_4
 from suite.servers import Apache, LaunchError, Quorate, Server
 from suite.trial import Trial
 
@@ -46,7 +47,8 @@ CHECKS: dict[str, Callable[[Trial], None]] = {
     "exactly-once-streams": partial(exactly_once.check, job=exactly_once.Streams),
     "exactly-once-flink": partial(exactly_once.check, job=exactly_once.Flink),
     "exactly-once-connect": partial(exactly_once.check, job=exactly_once.Connect),
-    "migration": migration.check,
+    "migration": partial(migration.check, release=KAFKA_4),
+    "migration-3.9": partial(migration.check, release=KAFKA_3),
     **dict.fromkeys(own_suites.SUITES, own_suites.check),
 }
 

@@ -172,6 +172,11 @@ public class Adapter {
                     yield admin.listOffsets(Map.of(first, at)).partitionResult(first).get().offset();
                 }
                 case "groups" -> admin.listGroups().all().get().stream().map(GroupListing::groupId).toList();
+                case "commit" -> {
+                    var offset = new OffsetAndMetadata(request.get("offset").asLong());
+                    var offsets = Map.of(new TopicPartition(topic, 0), offset);
+                    yield admin.alterConsumerGroupOffsets(request.get("group").asText(), offsets).all().get();
+                }
                 case "committed" -> {
                     var offsets = new HashMap<Integer, Long>();
                     admin.listConsumerGroupOffsets(request.get("group").asText()).partitionsToOffsetAndMetadata().get()

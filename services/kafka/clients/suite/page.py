@@ -7,23 +7,18 @@ import re
 import shlex
 from collections.abc import Mapping
 from pathlib import Path
+from subprocess import CompletedProcess
 
-from .processes import Failure, Process, run
-from .trial import java
-
-TOOLS = {
-    "kafka-configs.sh": "ConfigCommand",
-    "kafka-console-producer.sh": "ConsoleProducer",
-    "kafka-consumer-groups.sh": "consumer.group.ConsumerGroupCommand",
-    "kafka-get-offsets.sh": "GetOffsetShell",
-    "kafka-topics.sh": "TopicCommand",
-}
+from .processes import Failure, Process, attempt, run
+from .releases import Release
 
 
 class Page:
     """Writes the page's files into `folder`: each `properties` block begins with a comment that names one."""
 
-    def __init__(self, path: Path, folder: Path, replacements: Mapping[str, str], env: Mapping[str, str]) -> None:
+    def __init__(
+        self, path: Path, folder: Path, replacements: Mapping[str, str], env: Mapping[str, str], release: Release
+    ) -> None:
         text = path.read_text()
         for example, actual in replacements.items():
             text = text.replace(example, actual)
@@ -34,12 +29,23 @@ class Page:
         """The commands that haven't run yet."""
         self._folder = folder
         scripts = folder / "scripts"
-        _write_scripts(scripts)
+        _write_scripts(scripts, release)
         self._env = {**env, "PATH": f"{scripts}:{Path(os.environ['QUORATE_BIN_DIR']).resolve()}:{os.environ['PATH']}"}
+        # The page's own `java` commands start sooner with these.
+        self._env["JDK_JAVA_OPTIONS"] = "-Xmx512m -XX:+UseSerialGC -XX:TieredStopAtLevel=1"
 
     def run(self, part: str) -> str:
         """Runs the only command that contains `part`."""
         return run(*self._shell(self._find(part)), cwd=self._folder, env=self._env)
+
+    def attempt(self, part: str, changes: Mapping[str, str]) -> CompletedProcess[str]:
+        """Like `run`, but with some of the command's words replaced, and it may fail."""
+        command = self._find(part)
+        for words, replacement in changes.items():
+            if words not in command:
+                raise Failure(f"{command!r} lacks {words!r}")
+            command = command.replace(words, replacement)
+        return attempt(*self._shell(command), cwd=self._folder, env=self._env)
 
     def start(self, part: str, log: Path) -> Process:
         """Runs all remaining commands before the one with `part`, and starts that one in the background."""
@@ -61,13 +67,9 @@ class Page:
         return ["bash", "-o", "pipefail", "-c", command]
 
 
-def _write_scripts(folder: Path) -> None:
-    """Maven has Kafka's classes, but not the scripts that start them."""
-    commands = {script: java(f"org.apache.kafka.tools.{tool}") for script, tool in TOOLS.items()}
-    commands["connect-mirror-maker.sh"] = java("org.apache.kafka.connect.mirror.MirrorMaker", jars="mirror")
-    commands["sudo"] = []
+def _write_scripts(folder: Path, release: Release) -> None:
     folder.mkdir()
-    for name, command in commands.items():
+    for name, command in {**release.scripts(), "sudo": []}.items():
         script = folder / name
         script.write_text(f'#!/bin/sh\nexec {shlex.join(map(str, command))} "$@"\n')
         script.chmod(0o755)

@@ -6,6 +6,7 @@ import itertools
 import os
 import signal
 import sys
+from collections.abc import Mapping
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -64,8 +65,8 @@ class Server:
         return address(offset)
 
 
-def start_apache(folder: Path, port: int, settings: str, cleanup: ExitStack) -> None:
-    """Starts one broker. `settings` are lines for its properties."""
+def start_apache(folder: Path, port: int, settings: str, cleanup: ExitStack, jars: Path | None = None) -> None:
+    """Starts one broker. `settings` are lines for its properties, and `jars` is the folder of another release."""
     quick = """
 group.initial.rebalance.delay.ms=0
 offsets.topic.num.partitions=1
@@ -74,8 +75,31 @@ transaction.state.log.num.partitions=1
     script = ROOT / "bench/kafka/kafka.sh"
     env = {**os.environ, "KAFKA_BROKERS": "1", "KAFKA_HEAP": "400M", "KAFKA_EXTRA": quick + settings}
     env["JAVA_TOOL_OPTIONS"] = "-XX:TieredStopAtLevel=1"
+    if jars:
+        env["KAFKA_LIBS"] = str(jars)
     cleanup.callback(run, script, "down", folder / "broker")
     run(script, "up", folder / "broker", str(port), env=env)
+
+
+def secure_listener(folder: Path, passwords: Mapping[str, str], advertised: str) -> str:
+    """A broker's settings for TLS with SASL/PLAIN at `address(42)`, next to plaintext at `address(40)`.
+
+    Its certificate is `broker.pem` in `folder`. Clients of the plaintext listener are sent to `advertised`.
+    """
+    certificate, key, store = folder / "broker.pem", folder / "broker.key", folder / "store.pem"
+    subject = ("-subj", "/CN=broker", "-addext", "subjectAltName=IP:127.0.0.1")
+    run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", *subject, "-keyout", key, "-out", certificate)
+    store.write_text(key.read_text() + certificate.read_text())
+    users = " ".join(f'user_{user}="{password}"' for user, password in passwords.items())
+    return f"""
+listeners=PLAINTEXT://{address(40)},SECURE://{address(42)},CONTROLLER://{address(50)}
+advertised.listeners=PLAINTEXT://{advertised},SECURE://{address(42)}
+listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECURE:SASL_SSL,CONTROLLER:PLAINTEXT
+sasl.enabled.mechanisms=PLAIN
+listener.name.secure.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required {users};
+ssl.keystore.type=PEM
+ssl.keystore.location={store}
+"""
 
 
 class Apache(Server):
@@ -86,23 +110,9 @@ class Apache(Server):
     def __init__(self, folder: Path, cleanup: ExitStack) -> None:
         super().__init__(folder, cleanup)
         self.address, self.secure_address = self._tap(41, 40), address(42)
-        certificate, key, store = folder / "broker.pem", folder / "broker.key", folder / "store.pem"
-        self.login = {"ca": str(certificate), "user": "app", "password": "secret"}
-        subject = ("-subj", "/CN=broker", "-addext", "subjectAltName=IP:127.0.0.1")
-        run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", *subject, "-keyout", key, "-out", certificate)
-        store.write_text(key.read_text() + certificate.read_text())
-        users = 'org.apache.kafka.common.security.plain.PlainLoginModule required user_app="secret";'
-        settings = f"""
-listeners=PLAINTEXT://{address(40)},SECURE://{self.secure_address},CONTROLLER://{address(50)}
-advertised.listeners=PLAINTEXT://{self.address},SECURE://{self.secure_address}
-listener.security.protocol.map=PLAINTEXT:PLAINTEXT,SECURE:SASL_SSL,CONTROLLER:PLAINTEXT
-sasl.enabled.mechanisms=PLAIN
-listener.name.secure.plain.sasl.jaas.config={users}
-ssl.keystore.type=PEM
-ssl.keystore.location={store}
-log.retention.ms=-1
-"""
-        start_apache(folder, PORT + 40, settings, cleanup)
+        self.login = {"ca": str(folder / "broker.pem"), "user": "app", "password": "secret"}
+        settings = secure_listener(folder, {"app": "secret"}, self.address)
+        start_apache(folder, PORT + 40, settings + "log.retention.ms=-1\n", cleanup)
 
 
 class Quorate(Server):
