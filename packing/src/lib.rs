@@ -26,5 +26,8 @@ mod zstd;
 pub use self::{
     error::UnpackError,
     packed::{MAX_PLAIN_BYTES, MIN_PACKED_BYTES, Packed, Packing, is_promising, pack},
-    record::{FREE_HEADERS, HEADER_OVERHEAD_BYTES, MAX_RECORD_BYTES, Record, record_bytes},
+    record::{
+        FREE_HEADERS, HEADER_OVERHEAD_BYTES, MAX_LARGE_BATCH_BYTES, MAX_RECORD_BYTES,
+        MAX_RECORD_HEADERS, MAX_SMALL_RECORD_BYTES, Record, record_bytes,
+    },
 };

@@ -4,7 +4,8 @@ use bytes::Bytes;
 
 use crate::{UnpackError, kafka, zstd};
 
-/// The size of the largest plain batch.
+/// The plain size of the largest batch that can be packed. Released readers unpack no more, so a larger batch, which
+/// has only one record, is always plain.
 pub const MAX_PLAIN_BYTES: usize = 4 << 20;
 
 /// [`pack`] leaves smaller batches plain.

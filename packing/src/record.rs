@@ -23,7 +23,13 @@ const HEADER_NULL_VALUE: u8 = 3;
 const FLAG_BYTES: usize = 2;
 
 /// The limit on [`record_bytes`].
-pub const MAX_RECORD_BYTES: usize = 1 << 20;
+pub const MAX_RECORD_BYTES: usize = 10 << 20;
+
+/// The same limit below format level 15. Records up to this size suit every release.
+pub const MAX_SMALL_RECORD_BYTES: usize = 1 << 20;
+
+/// The size of the largest plain batch that has only one record. The excess covers the record's framing.
+pub const MAX_LARGE_BATCH_BYTES: usize = MAX_RECORD_BYTES + (64 << 10);
 
 /// This many headers of a record count only with their names and values. Earlier releases allow no more, and every
 /// record that they accept stays valid.
@@ -32,6 +38,10 @@ pub const FREE_HEADERS: usize = 64;
 /// What each further header counts in addition. It covers the header's framing, so a stored record is hardly larger
 /// than the limit, and it bounds the memory that a reader needs for empty headers.
 pub const HEADER_OVERHEAD_BYTES: usize = 8;
+
+/// The most headers of a record: as many empty ones as a small record can have. A decoded header takes several times
+/// its counted size, so a large record gets no more.
+pub const MAX_RECORD_HEADERS: usize = FREE_HEADERS + MAX_SMALL_RECORD_BYTES / HEADER_OVERHEAD_BYTES;
 
 /// Returns the size of a record whose key, value and headers have `content_bytes` together.
 #[must_use]

@@ -184,7 +184,8 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Principal, 4, FormatLevel::KAFKA),   // with the action `delegate`
     (Form::Principal, 5, FormatLevel::SAFEGUARDS), // with a rule about a topic, or the action `view`
     (Form::Principal, 6, FormatLevel::SAFEGUARDS), // with revoked certificates, or a token's time of issue
-    (Form::Principal, 7, FormatLevel::SERVICE),    // with a sponsor, or the action `own`
+    (Form::Principal, 7, FormatLevel::SERVICE), // with a sponsor, the action `own`, or a prefix `NAME-*`
+    (Form::Principal, 8, FormatLevel::SERVICE), // with logins
     (Form::Access, 1, FormatLevel::ACCESS),
     (Form::Cursor, 1, FormatLevel::CURSORS),
     (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
@@ -212,6 +213,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Row, 2, FormatLevel::SERVICE), // only its head
     (Form::Retries, 1, FormatLevel::SERVICE),
     (Form::Log, 16, FormatLevel::SERVICE), // 12, for a schedule
+    (Form::Part, 5, FormatLevel::SERVICE), // with a record of more than 1 MiB
 ];
 
 /// The meaning of a number.

@@ -4,7 +4,9 @@
 //! *Replicated* limits decide outcomes in apply. Replicas with different values would get different
 //! states, so changing one needs a new format level ([`crate::level`]).
 
-use std::collections::BTreeMap;
+mod checks;
+
+pub use self::checks::*;
 
 /// A limit that was exceeded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -63,12 +65,22 @@ limits! {
     /// Largest record: value, key and headers together, bytes. Each header after the 64th counts 8
     /// bytes more than its name and value. Larger things belong in an object store, with a reference
     /// here.
-    Edge MAX_RECORD_BYTES as "record_bytes": usize = 1024 * 1024;
+    Edge MAX_RECORD_BYTES as "record_bytes": usize = 10 * 1024 * 1024;
 
-    /// Largest serialized batch, bytes. A batch is atomic, stored as one value, and held in memory
+    /// Largest record below format level 15, bytes.
+    Edge MAX_SMALL_RECORD_BYTES: usize = 1024 * 1024;
+
+    /// Most headers of one record. A decoded header takes much more memory than a stored one.
+    Edge MAX_RECORD_HEADERS as "record_headers": usize = quorate_packing::MAX_RECORD_HEADERS;
+
+    /// Largest serialized batch of several records, bytes. A batch is atomic, stored as one value, and held in memory
     /// as a whole at every step. So this bounds the memory of one request. Like all limits, it
     /// counts a compressed batch with its uncompressed size.
     Edge MAX_BATCH_BYTES as "batch_bytes": usize = 4 * 1024 * 1024;
+
+    /// Largest serialized batch of one record, bytes. If it is over [`MAX_BATCH_BYTES`], it is never
+    /// compressed, so that the SDKs of all releases can read it.
+    Edge MAX_LARGE_BATCH_BYTES as "large_batch_bytes": usize = MAX_RECORD_BYTES + 64 * 1024;
 
     /// Most records in one batch. Bounds the work of reading a single record.
     Edge MAX_BATCH_RECORDS as "batch_records": usize = 65_536;
@@ -76,8 +88,8 @@ limits! {
     /// Longest record key, bytes. Keys identify things; they are not for payload.
     Edge MAX_KEY_BYTES as "key_bytes": usize = 64 * 1024;
 
-    /// Most headers of one record below format level 14. From that level on, only the record's size
-    /// limits them.
+    /// Most headers of one record below format level 14. From that level on,
+    /// [`MAX_RECORD_HEADERS`] applies.
     Edge MAX_HEADERS: usize = 64;
 
     /// Names and values of all headers of one record below format level 14, bytes.
@@ -88,7 +100,7 @@ limits! {
     Edge TARGET_ENTRY_BYTES: usize = 1024 * 1024;
 
     /// Largest entry, bytes. Peers size their receive buffers by it.
-    Edge MAX_ENTRY_BYTES: usize = 8 * 1024 * 1024;
+    Edge MAX_ENTRY_BYTES: usize = 11 * 1024 * 1024;
 
     /// Most parts of one multi-append. All parts are checked in one step of apply.
     Edge MAX_MULTI_PARTS as "multi_parts": usize = 64;
@@ -96,6 +108,9 @@ limits! {
     /// Bytes of all batches of one multi-append together. With the largest headers, they just fit
     /// into one entry.
     Edge MAX_MULTI_BYTES as "multi_bytes": usize = MAX_ENTRY_BYTES - 64 * 1024;
+
+    /// The same below format level 15, bytes.
+    Edge MAX_SMALL_MULTI_BYTES: usize = 8 * 1024 * 1024 - 64 * 1024;
 
     /// Longest name of a principal, bytes. Names are part of each entry that the principal writes.
     Replicated MAX_PRINCIPAL_NAME_BYTES as "principal_name": usize = 64;
@@ -106,6 +121,9 @@ limits! {
     /// Most tokens of one principal. A token is replaced by adding a new one, deploying it, and
     /// revoking the old one, so several are valid at a time.
     Replicated MAX_TOKENS as "tokens": usize = 8;
+
+    /// Longest login: its issuer's URL, its claim and its value. Logins count as tokens of their principal.
+    Replicated MAX_LOGIN_BYTES as "login_bytes": usize = 512;
 
     /// Most revoked certificates of one principal. Each is forgotten a week after it has expired.
     Replicated MAX_REVOKED_CERTIFICATES as "revoked_certificates": usize = 64;
@@ -158,6 +176,9 @@ limits! {
 
     /// Records after which that index begins another stretch, because small batches are slow to search.
     Replicated STRETCH_RECORDS: u64 = 65_536;
+
+    /// Bytes of batches that such a search reads at a time. A larger batch is read alone.
+    Edge SEARCH_PAGE_BYTES: usize = 1024 * 1024;
 
     /// Time without an append after which a producer is forgotten, milliseconds. It is measured on
     /// the group's clock, and rounded up to whole hours. A day is longer than any retry loop and
@@ -245,7 +266,8 @@ limits! {
     /// Such a step also ends when the keys that it deletes have this many bytes.
     Replicated REMOVAL_KEY_BYTES: usize = 128 * 1024;
 
-    /// A step that delivers scheduled records also ends before they exceed this many bytes.
+    /// A step that delivers scheduled records also ends before they exceed this many bytes. A larger
+    /// record is delivered alone.
     Replicated DELIVERY_BYTES: usize = 1024 * 1024;
 
     /// Longest key of a scheduled record, bytes. The key travels in a header, which could be longer.
@@ -259,7 +281,7 @@ limits! {
     Edge MAX_KEYS_PER_READ as "keys": usize = 1000;
 
     /// Largest request of `Copy`, bytes. The largest batch fits into one.
-    Edge MAX_COPY_BYTES as "copy_bytes": usize = MAX_BATCH_BYTES + 256 * 1024;
+    Edge MAX_COPY_BYTES as "copy_bytes": usize = MAX_LARGE_BATCH_BYTES + 256 * 1024;
 
     /// Most patterns of one export. Each log is checked against all of them.
     Edge MAX_PATTERNS as "patterns": usize = 64;
@@ -303,8 +325,10 @@ const _: () = {
     assert!(MAX_KEY_BYTES + MAX_HEADER_BYTES < MAX_RECORD_BYTES, "a record can carry a value too");
     assert!(MAX_RECORD_BYTES == quorate_packing::MAX_RECORD_BYTES, "unpacking has the same limit");
     assert!(MAX_HEADERS == quorate_packing::FREE_HEADERS, "records of earlier levels stay valid");
-    assert!(MAX_RECORD_BYTES < MAX_BATCH_BYTES, "the largest record fits into a batch");
-    assert!(MAX_BATCH_BYTES < MAX_MULTI_BYTES, "the largest batch fits into an entry");
+    assert!(MAX_SMALL_RECORD_BYTES == quorate_packing::MAX_SMALL_RECORD_BYTES, "SDKs agree");
+    assert!(MAX_LARGE_BATCH_BYTES == quorate_packing::MAX_LARGE_BATCH_BYTES, "SDKs agree");
+    assert!(MAX_SMALL_RECORD_BYTES < MAX_BATCH_BYTES, "only a large record needs a large batch");
+    assert!(MAX_COPY_BYTES < MAX_MULTI_BYTES, "the largest batch and its copy fit into an entry");
     assert!(TARGET_ENTRY_BYTES + MAX_BATCH_BYTES <= MAX_ENTRY_BYTES, "one batch over the target");
     assert!(
         MAX_MULTI_PARTS * crate::entry::MAX_PART_OVERHEAD + crate::entry::ENTRY_OVERHEAD
@@ -319,202 +343,3 @@ const _: () = {
     assert!(MAX_VERSION_BYTES <= u8::MAX as usize, "a version's length is one byte");
     assert!(PRODUCER_WINDOW.is_multiple_of(crate::producers::CHUNK), "the window is whole chunks");
 };
-
-fn check(
-    what: &str,
-    unit: &str,
-    actual: usize,
-    limit: &'static str,
-    max: usize,
-) -> Result<(), LimitExceeded> {
-    if actual <= max {
-        return Ok(());
-    }
-    let what = format!("{what} of {actual} {unit} is over the limit {limit} = {max}");
-    Err(LimitExceeded { what, limit, value: max as u64 })
-}
-
-/// Checks a log name: 1 to [`MAX_LOG_NAME_BYTES`] bytes of `A-Z a-z 0-9 . _ - / : @ { }`.
-///
-/// # Errors
-/// [`LimitExceeded`] naming the rule.
-pub fn check_log_name(name: &str) -> Result<(), LimitExceeded> {
-    let err = |what: String| {
-        let rule = "a log's name is 1 to 255 of A-Z a-z 0-9 . _ - / : @ { }";
-        let what = format!("{what}: {rule}");
-        Err(LimitExceeded { what, limit: "log_name", value: MAX_LOG_NAME_BYTES as u64 })
-    };
-    if name.is_empty() {
-        return err("an empty log name".into());
-    }
-    if name.len() > MAX_LOG_NAME_BYTES {
-        return err(format!("a log name of {} bytes", name.len()));
-    }
-    match name.chars().find(|c| !(c.is_ascii_alphanumeric() || "._-/:@{}".contains(*c))) {
-        Some(c) => err(format!("a log name with the character {c:?}")),
-        None => Ok(()),
-    }
-}
-
-/// Checks a principal's name: 1 to [`MAX_PRINCIPAL_NAME_BYTES`] bytes of `A-Z a-z 0-9 . _ -`, the
-/// first a letter or digit.
-///
-/// # Errors
-/// [`LimitExceeded`] with the rule.
-pub fn check_principal_name(name: &str) -> Result<(), LimitExceeded> {
-    let first = name.bytes().next().is_some_and(|first| first.is_ascii_alphanumeric());
-    let valid = |b: u8| b.is_ascii_alphanumeric() || matches!(b, b'.' | b'_' | b'-');
-    if first && name.len() <= MAX_PRINCIPAL_NAME_BYTES && name.bytes().all(valid) {
-        return Ok(());
-    }
-    let what = format!(
-        "{name:?} can't be the name of a principal: it has 1 to {MAX_PRINCIPAL_NAME_BYTES} of \
-         A-Z a-z 0-9 . _ - and begins with a letter or digit"
-    );
-    Err(LimitExceeded { what, limit: "principal_name", value: MAX_PRINCIPAL_NAME_BYTES as u64 })
-}
-
-/// Checks a cursor's name: 1 to [`MAX_CURSOR_NAME_BYTES`] of the characters that log names have.
-///
-/// # Errors
-/// [`LimitExceeded`] with the rule.
-pub fn check_cursor_name(name: &str) -> Result<(), LimitExceeded> {
-    if name.len() <= MAX_CURSOR_NAME_BYTES && check_log_name(name).is_ok() {
-        return Ok(());
-    }
-    let what = format!(
-        "{name:?} can't be the name of a cursor: it has 1 to {MAX_CURSOR_NAME_BYTES} of \
-         A-Z a-z 0-9 . _ - / : @ {{ }}"
-    );
-    Err(LimitExceeded { what, limit: "cursor_name", value: MAX_CURSOR_NAME_BYTES as u64 })
-}
-
-/// Checks the attributes of a log.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_ATTRIBUTES`] or [`MAX_ATTRIBUTE_BYTES`], or the rule for names.
-pub fn check_attributes(entries: &BTreeMap<String, String>) -> Result<(), LimitExceeded> {
-    if entries.contains_key("") {
-        let what = "an attribute has an empty name; give it one".to_owned();
-        return Err(LimitExceeded { what, limit: "attributes", value: MAX_ATTRIBUTES as u64 });
-    }
-    let bytes = entries.iter().map(|(name, value)| name.len() + value.len()).sum();
-    check("a set", "attributes", entries.len(), "attributes", MAX_ATTRIBUTES)?;
-    check("a set of attributes", "bytes", bytes, "attribute_bytes", MAX_ATTRIBUTE_BYTES)
-}
-
-/// Checks the size of a serialized batch.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_BATCH_BYTES`].
-pub fn check_batch_bytes(bytes: usize) -> Result<(), LimitExceeded> {
-    check("a batch", "bytes", bytes, "batch_bytes", MAX_BATCH_BYTES)
-}
-
-/// Checks the number of records in a batch.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_BATCH_RECORDS`].
-pub fn check_batch_records(records: usize) -> Result<(), LimitExceeded> {
-    check("a batch", "records", records, "batch_records", MAX_BATCH_RECORDS)
-}
-
-/// Checks the sizes of one record.
-///
-/// # Errors
-/// [`LimitExceeded`] naming the first of [`MAX_KEY_BYTES`] and [`MAX_RECORD_BYTES`] that is exceeded.
-pub fn check_record(
-    value: usize,
-    key: usize,
-    headers: usize,
-    header_bytes: usize,
-) -> Result<(), LimitExceeded> {
-    check("a record key", "bytes", key, "key_bytes", MAX_KEY_BYTES)?;
-    let size = quorate_packing::record_bytes(value + key + header_bytes, headers);
-    check("a record", "bytes", size, "record_bytes", MAX_RECORD_BYTES)
-}
-
-/// Checks the number of parts of a multi-append.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_MULTI_PARTS`].
-pub fn check_multi_parts(parts: usize) -> Result<(), LimitExceeded> {
-    check("a multi-append", "parts", parts, "multi_parts", MAX_MULTI_PARTS)
-}
-
-/// Checks the bytes of all batches of one append together: they share one entry.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_MULTI_BYTES`].
-pub fn check_entry_bytes(bytes: usize) -> Result<(), LimitExceeded> {
-    check("a multi-append", "bytes", bytes, "multi_bytes", MAX_MULTI_BYTES)
-}
-
-/// Checks a key of a table, or a prefix of such keys.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_TABLE_KEY_BYTES`].
-pub fn check_table_key(key: &[u8]) -> Result<(), LimitExceeded> {
-    check("a table's key", "bytes", key.len(), "table_key_bytes", MAX_TABLE_KEY_BYTES)
-}
-
-/// Checks the keys of a read.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_KEYS_PER_READ`] or [`MAX_TABLE_KEY_BYTES`].
-pub fn check_keys<'a>(mut keys: impl Iterator<Item = &'a [u8]>) -> Result<(), LimitExceeded> {
-    let count = keys.try_fold(0, |count, key| check_table_key(key).map(|()| count + 1))?;
-    if count == 0 {
-        let what = "the read has no key; it needs at least one".to_owned();
-        return Err(LimitExceeded { what, limit: "keys", value: MAX_KEYS_PER_READ as u64 });
-    }
-    check("a read", "keys", count, "keys", MAX_KEYS_PER_READ)
-}
-
-/// Checks the number of key conditions in one part of an append.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_KEY_CONDITIONS`].
-pub fn check_key_conditions(count: usize) -> Result<(), LimitExceeded> {
-    check("a part", "key conditions", count, "key_conditions", MAX_KEY_CONDITIONS)
-}
-
-/// The page size to use for a request; 0 asks for the default.
-///
-/// # Errors
-/// [`LimitExceeded`] naming [`MAX_PAGE`].
-pub fn check_page_size(asked: usize) -> Result<usize, LimitExceeded> {
-    check("a page", "logs", asked, "page", MAX_PAGE)?;
-    Ok(if asked == 0 { MAX_PAGE } else { asked })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn at_the_limit_is_fine_and_one_more_names_it() {
-        assert!(check_log_name(&"a".repeat(255)).is_ok());
-        assert_eq!(check_log_name(&"a".repeat(256)).unwrap_err().limit, "log_name");
-        assert!(check_log_name("A-z_0.9/x:y@{t}").is_ok());
-        for bad in ["", "a b", "ä", "a\n", "a\0"] {
-            let said = check_log_name(bad).unwrap_err().to_string();
-            assert!(said.contains("1 to 255 of A-Z") && !said.contains("over the limit"), "{said}");
-        }
-        let said = check_batch_bytes(MAX_BATCH_BYTES + 1).unwrap_err().to_string();
-        assert_eq!(said, "a batch of 4194305 bytes is over the limit batch_bytes = 4194304");
-        assert!(check_record(MAX_RECORD_BYTES - 2, 1, 1, 1).is_ok());
-        assert_eq!(check_record(MAX_RECORD_BYTES, 1, 0, 0).unwrap_err().limit, "record_bytes");
-        assert_eq!(check_record(0, MAX_KEY_BYTES + 1, 0, 0).unwrap_err().limit, "key_bytes");
-        assert!(check_record(0, 0, 64, MAX_RECORD_BYTES).is_ok());
-        assert!(check_record(0, 0, 65, MAX_RECORD_BYTES - 8).is_ok());
-        assert_eq!(check_record(0, 0, 65, MAX_RECORD_BYTES - 7).unwrap_err().limit, "record_bytes");
-        assert_eq!(check_multi_parts(65).unwrap_err().limit, "multi_parts");
-        assert_eq!(check_entry_bytes(MAX_MULTI_BYTES + 1).unwrap_err().value as usize, {
-            MAX_MULTI_BYTES
-        });
-        assert_eq!(check_page_size(0), Ok(1000));
-        assert_eq!(check_page_size(7), Ok(7));
-        assert!(check_page_size(1001).is_err());
-    }
-}

@@ -30,6 +30,8 @@ struct Counting {
     loans: Arc<()>,
     most: Cell<usize>,
     lookups: Cell<usize>,
+    /// Of all values, in any keyspace.
+    read_bytes: Cell<usize>,
 }
 
 struct Lent {
@@ -46,6 +48,7 @@ impl AsRef<[u8]> for Lent {
 impl View for Counting {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, ViewError> {
         let mut row = self.state.get(key)?;
+        self.read_bytes.set(self.read_bytes.get() + row.as_ref().map_or(0, Bytes::len));
         if key[0] == ROW {
             self.lookups.set(self.lookups.get() + 1);
             row = row.map(|row| Bytes::from_owner(Lent { row, _loan: self.loans.clone() }));
@@ -66,8 +69,13 @@ impl View for Counting {
 /// Runs a command, and returns what it has read.
 fn count_reads(group: &mut Group, command: impl Into<Command>) -> Counting {
     let state = group.state.clone();
-    let before =
-        Counting { state, loans: Arc::default(), most: Cell::new(0), lookups: Cell::new(0) };
+    let before = Counting {
+        state,
+        loans: Arc::default(),
+        most: Cell::new(0),
+        lookups: Cell::new(0),
+        read_bytes: Cell::new(0),
+    };
     group.run_at(command, NOW + 10).expect("it is accepted");
     commit(&before, &group.items[group.items.len() - 1..]).expect("no damage");
     before
@@ -122,6 +130,20 @@ fn an_append_and_its_conditions_hold_one_row_at_a_time() {
             assert_eq!(most_rows_held(&mut group, set_all(value, &conditions)), 1);
             assert!(rows(&group).iter().all(|row| row.offset >= Offset(ROWS as u64)));
         }
+    }
+}
+
+#[test]
+fn from_level_15_on_a_deletion_reads_no_large_record() {
+    for limits in [Limits::default(), topic()] {
+        let mut group = Group::at(FormatLevel::SERVICE);
+        group.most_splits = 1;
+        group.pass(0);
+        group.ok(create(Some(limits)));
+        for key in keys() {
+            group.ok(put_large(&key));
+        }
+        assert!(count_reads(&mut group, set_all(None, &[])).read_bytes.get() < ROW_BYTES);
     }
 }
 

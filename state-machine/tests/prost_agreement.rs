@@ -6,7 +6,10 @@ use proptest::{collection::vec, option, prelude::*, sample::Index};
 use prost::Message;
 use quorate_state_machine::{
     batch::{self, BatchError, Fields, RecordRef, RecordView},
-    limits::{MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_KEY_BYTES, MAX_RECORD_BYTES},
+    limits::{
+        MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_KEY_BYTES, MAX_RECORD_BYTES,
+        MAX_SMALL_RECORD_BYTES,
+    },
     types::Batch,
 };
 
@@ -193,6 +196,7 @@ fn agree(bytes: &[u8]) -> Result<(), TestCaseError> {
             all_stamped: times().all(|time| time.is_some()),
             has_nulls: theirs.iter().any(has_nulls),
             has_ttl: theirs.iter().any(|record| record.ttl_ms.is_some()),
+            has_large_record: false,
         };
         prop_assert_eq!(batch.fields, fields);
         prop_assert_eq!(records(bytes), Ok(theirs.into_iter().map(without_nulls).collect()));
@@ -278,9 +282,9 @@ fn limits_are_checked_at_their_boundary() {
     assert_eq!(limit(vec![key(MAX_KEY_BYTES)]), None);
     assert_eq!(limit(vec![key(MAX_KEY_BYTES + 1)]), Some("key_bytes"));
     let headers = |n: usize| Record { headers: vec![Header::default(); n], ..Record::default() };
-    let most_headers = MAX_HEADERS + MAX_RECORD_BYTES / 8;
+    let most_headers = MAX_HEADERS + MAX_SMALL_RECORD_BYTES / 8;
     assert_eq!(limit(vec![headers(most_headers)]), None);
-    assert_eq!(limit(vec![headers(most_headers + 1)]), Some("record_bytes"));
+    assert_eq!(limit(vec![headers(most_headers + 1)]), Some("record_headers"));
     assert_eq!(limit(vec![value(0); MAX_BATCH_RECORDS]), None);
     assert_eq!(limit(vec![value(0); MAX_BATCH_RECORDS + 1]), Some("batch_records"));
     // Each record takes 8 bytes more than its value.

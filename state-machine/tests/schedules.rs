@@ -10,7 +10,7 @@ use quorate_state_machine::{
     command::*,
     keys,
     level::FormatLevel,
-    limits::{REMOVAL_KEYS, SCHEDULE_HISTORY_MS},
+    limits::{MAX_RECORD_BYTES, REMOVAL_KEYS, SCHEDULE_HISTORY_MS},
     mirror::Role,
     outcome::{LogDescription, Refused},
     read::{Expiries, RowCheck},
@@ -272,6 +272,18 @@ fn a_log_that_becomes_compacted_gets_the_records_that_were_waiting() {
     assert_eq!(values(&group), ["keyed", "keyless"]);
     assert_eq!(log(&group, JOBS).unwrap().table.unwrap().keys, 1);
     assert_eq!(group.run(put(vec![after("b", 0)])), Err(Refusal::TableTarget(name(JOBS)).into()));
+}
+
+#[test]
+fn the_largest_record_is_delivered_in_a_step_of_its_own() {
+    let mut group = site(None);
+    group.most_splits = 1;
+    let value = vec![7; MAX_RECORD_BYTES - 1];
+    for record in [after("a", 0), Record { value: value.clone(), ..after("b", 0) }, after("c", 0)] {
+        group.ok(put(vec![record]));
+    }
+    assert_eq!(deliver(&mut group), [1, 1, 1]);
+    assert!(delivered(&group)[1].value == value);
 }
 
 fn compact(log: &str) -> SetCleanup {

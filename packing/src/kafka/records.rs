@@ -6,14 +6,11 @@ use super::{
     header::{HEADER_BYTES, Header, ZSTD},
 };
 use crate::{
-    FREE_HEADERS, HEADER_OVERHEAD_BYTES, MAX_RECORD_BYTES, Record, UnpackError,
+    MAX_RECORD_HEADERS, Record, UnpackError,
     error::require,
     input::{Input, from_zigzag},
     zstd,
 };
-
-/// A record with more headers is too large, even if they are all empty.
-const MAX_HEADERS: usize = FREE_HEADERS + MAX_RECORD_BYTES / HEADER_OVERHEAD_BYTES;
 
 /// Reads the records of a batch. The batch is valid only if [`Self::read`] reaches its end.
 #[derive(Debug)]
@@ -81,10 +78,10 @@ impl<'a> Records<'a> {
             return Err(UnpackError::Malformed(message));
         }
         let Some(fields) = self.fields() else {
-            return Err(UnpackError::Malformed(match self.headers.len() > MAX_HEADERS {
+            return Err(UnpackError::Malformed(match self.headers.len() > MAX_RECORD_HEADERS {
                 true => format!(
-                    "record {number} has more than {MAX_HEADERS} headers, so it is over the limit \
-                     MAX_RECORD_BYTES = {MAX_RECORD_BYTES}"
+                    "record {number} has more headers than the limit MAX_RECORD_HEADERS = \
+                     {MAX_RECORD_HEADERS}"
                 ),
                 false => format!("record {number} of the batch is malformed"),
             }));
@@ -116,12 +113,12 @@ impl<'a> Records<'a> {
         let value = nullable(&mut record, &mut padded)?;
         let headers = usize::try_from(signed(&mut record, &mut padded)?).ok()?;
         self.headers.clear();
-        for _ in 0..headers.min(MAX_HEADERS + 1) {
+        for _ in 0..headers.min(MAX_RECORD_HEADERS + 1) {
             let name = std::str::from_utf8(nullable(&mut record, &mut padded)??).ok()?;
             self.headers.push((name, nullable(&mut record, &mut padded)?));
         }
         let fields = Fields { attributes, timestamp_delta, offset_delta, key, value, padded };
-        (record.is_empty() && headers <= MAX_HEADERS).then_some(fields)
+        (record.is_empty() && headers <= MAX_RECORD_HEADERS).then_some(fields)
     }
 
     /// Returns the batch as nodes store it: without a producer, flags, an offset and a leader's epoch, with the true

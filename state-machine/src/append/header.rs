@@ -4,13 +4,13 @@
 //! ```text
 //! format u8 | flags u8 | count u32 | crc32c of the plain batch u32
 //!   [expected offset u64] [writer epoch u64] [producer 16 bytes, sequence u64] [incarnation u64]
-//!   more flags u8 [producer's epoch u32] [latest record time i64]             (formats 2 to 4)
-//!   [packing u8, plain size u32, crc32c of the packed bytes u32] [sent size u32]     (format 4)
+//!   more flags u8 [producer's epoch u32] [latest record time i64]             (formats 2 to 5)
+//!   [packing u8, plain size u32, crc32c of the packed bytes u32] [sent size u32]     (formats 4 and 5)
 //!   crc32c of the header so far u32
 //! ```
 //!
-//! A header has format 4 if the batch is packed or has a sent size. Otherwise it has format 3 if a
-//! record has a time to live, and otherwise format 2 if one of the further flags is set.
+//! A header has the highest format that applies: 5 if a record has more than 1 MiB, 4 if the batch
+//! is packed or has a sent size, 3 if a record has a time to live, and 2 if a further flag is set.
 
 use bytes::Bytes;
 
@@ -18,7 +18,7 @@ use crate::{
     batch::{Body, Fields, Packed, Packing},
     codec::{Input, Malformed},
     level::FormatLevel,
-    limits::MAX_BATCH_BYTES,
+    limits::{MAX_BATCH_BYTES, MAX_LARGE_BATCH_BYTES},
     producers::{Counting, SEQUENCES},
     types::{Batch, Incarnation, Offset, ProducerId, Sequence, WriterEpoch},
 };
@@ -27,6 +27,7 @@ const FORMAT: u8 = 1;
 const FORMAT_MORE: u8 = 2;
 const FORMAT_TTL: u8 = 3;
 const FORMAT_COMPRESSED: u8 = 4;
+const FORMAT_LARGE: u8 = 5;
 
 const EXPECTED_OFFSET: u8 = 1;
 const WRITER_EPOCH: u8 = 2;
@@ -77,13 +78,13 @@ impl PackedHeader {
     fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let packing = Packing::from_code(input.u8()?)
             .ok_or(Malformed("a packing this build does not know"))?;
-        Ok(Self { packing, plain_bytes: read_size(input)?, crc32c: input.u32()? })
+        Ok(Self { packing, plain_bytes: read_size(input, MAX_BATCH_BYTES)?, crc32c: input.u32()? })
     }
 }
 
-fn read_size(input: &mut Input<'_>) -> Result<u32, Malformed> {
+fn read_size(input: &mut Input<'_>, max_bytes: usize) -> Result<u32, Malformed> {
     let size = input.u32()?;
-    if size == 0 || size as usize > MAX_BATCH_BYTES {
+    if size == 0 || size as usize > max_bytes {
         return Err(Malformed("a size that no batch has"));
     }
     Ok(size)
@@ -155,6 +156,7 @@ impl PartHeader {
 
     fn format(&self) -> u8 {
         match self.more_flags() {
+            _ if self.fields.has_large_record => FORMAT_LARGE,
             0 => FORMAT,
             _ if self.packed.is_some() || self.sent_bytes.is_some() => FORMAT_COMPRESSED,
             _ if self.fields.has_ttl => FORMAT_TTL,
@@ -163,7 +165,7 @@ impl PartHeader {
     }
 
     fn more_flags(&self) -> u8 {
-        let Fields { latest_ms, all_stamped, has_nulls, has_ttl } = self.fields;
+        let Fields { latest_ms, all_stamped, has_nulls, has_ttl, .. } = self.fields;
         flag(self.counting.is_some(), more::COUNTING)
             | flag(self.counting.is_some_and(|counting| counting.may_resume), more::MAY_RESUME)
             | flag(latest_ms.is_some(), more::STAMPED)
@@ -180,6 +182,7 @@ impl PartHeader {
         match self.format() {
             FORMAT => FormatLevel::FIRST,
             FORMAT_MORE => FormatLevel::KAFKA,
+            FORMAT_LARGE => FormatLevel::SERVICE,
             _ => FormatLevel::SAFEGUARDS,
         }
     }
@@ -191,7 +194,7 @@ impl PartHeader {
             + 8 * usize::from(self.writer_epoch.is_some())
             + 24 * usize::from(self.producer.is_some())
             + 8 * usize::from(self.incarnation.is_some())
-            + usize::from(self.more_flags() != 0)
+            + usize::from(self.format() != FORMAT)
             + 4 * usize::from(self.counting.is_some())
             + 8 * usize::from(self.fields.latest_ms.is_some())
             + 9 * usize::from(self.packed.is_some())
@@ -200,8 +203,8 @@ impl PartHeader {
 
     pub(crate) fn put(&self, out: &mut Vec<u8>) {
         let start = out.len();
-        let more = self.more_flags();
-        out.push(self.format());
+        let format = self.format();
+        out.push(format);
         out.push(
             flag(self.expected_offset.is_some(), EXPECTED_OFFSET)
                 | flag(self.writer_epoch.is_some(), WRITER_EPOCH)
@@ -223,8 +226,8 @@ impl PartHeader {
         if let Some(Incarnation(n)) = self.incarnation {
             out.extend_from_slice(&n.to_le_bytes());
         }
-        if more != 0 {
-            out.push(more);
+        if format != FORMAT {
+            out.push(self.more_flags());
             out.extend(self.counting.iter().flat_map(|counting| counting.epoch.to_le_bytes()));
             out.extend(self.fields.latest_ms.iter().flat_map(|time| time.to_le_bytes()));
             if let Some(packed) = self.packed {
@@ -253,7 +256,7 @@ impl PartHeader {
     pub(super) fn parse_any(part: &[u8]) -> Result<(Self, usize), Malformed> {
         let mut input = Input(part);
         let format = match part.first() {
-            Some(&format @ (FORMAT_MORE | FORMAT_TTL | FORMAT_COMPRESSED)) => format,
+            Some(format @ FORMAT_MORE..=FORMAT_LARGE) => *format,
             _ => FORMAT,
         };
         input.version(format)?;
@@ -301,9 +304,12 @@ impl PartHeader {
         }
         self.fields.has_nulls = has(more::NULLS);
         self.fields.has_ttl = has(more::TTL);
-        if format == FORMAT_COMPRESSED {
+        self.fields.has_large_record = format == FORMAT_LARGE;
+        if format >= FORMAT_COMPRESSED {
+            let max_bytes =
+                if format == FORMAT_LARGE { MAX_LARGE_BATCH_BYTES } else { MAX_BATCH_BYTES };
             self.packed = has(more::PACKED).then(|| PackedHeader::read(input)).transpose()?;
-            self.sent_bytes = has(more::SENT).then(|| read_size(input)).transpose()?;
+            self.sent_bytes = has(more::SENT).then(|| read_size(input, max_bytes)).transpose()?;
         }
         if format != self.format() || flags != self.more_flags() {
             return Err(Malformed("flags of a batch that no build writes"));

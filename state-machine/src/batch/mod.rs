@@ -20,7 +20,7 @@ pub use self::{
 };
 use crate::{
     level::FormatLevel,
-    limits::{LimitExceeded, check_batch_bytes, check_batch_records},
+    limits::{LimitExceeded, check_batch_bytes, check_batch_records, check_large_batch_bytes},
     types::Batch,
 };
 
@@ -62,6 +62,8 @@ pub struct Fields {
     pub has_nulls: bool,
     /// A record has a time to live.
     pub has_ttl: bool,
+    /// A record is over [`crate::limits::MAX_SMALL_RECORD_BYTES`].
+    pub has_large_record: bool,
 }
 
 impl Fields {
@@ -75,6 +77,7 @@ impl Fields {
         self.all_stamped &= record.timestamp_ms.is_some();
         self.has_nulls |= record.has_nulls;
         self.has_ttl |= record.ttl_ms.is_some();
+        self.has_large_record |= record.is_large();
     }
 }
 
@@ -85,7 +88,8 @@ pub fn only_deletes(batch: &[u8]) -> bool {
 }
 
 impl RecordView<'_> {
-    /// The lowest level of a group that may hold the record.
+    /// The lowest level of a group that may hold the record's fields. Its size doesn't count here,
+    /// because earlier releases apply copied rows of any size.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
         if self.ttl_ms.is_some() {
@@ -128,7 +132,6 @@ impl Batch {
     /// # Errors
     /// [`BatchError`]. A wrong checksum is reported first, because other errors may result from it.
     pub fn check(bytes: Bytes, crc32c: Option<u32>) -> Result<(Self, FormatLevel), BatchError> {
-        check_batch_bytes(bytes.len())?;
         let actual = crc32c::crc32c(&bytes);
         if let Some(expected) = crc32c
             && expected != actual
@@ -148,6 +151,13 @@ impl Batch {
             fields.add(&record);
             count += 1;
             check_batch_records(count)?;
+        }
+        if fields.has_large_record {
+            level = level.max(FormatLevel::SERVICE);
+        }
+        match count == 1 && fields.has_large_record {
+            true => check_large_batch_bytes(bytes.len())?,
+            false => check_batch_bytes(bytes.len())?,
         }
         let body = Body::Plain(bytes);
         match u32::try_from(count) {

@@ -4,7 +4,9 @@ use super::{
     BatchError,
     encode::{put_field, put_unless_empty},
 };
-use crate::limits::{LimitExceeded, MAX_HEADER_BYTES, MAX_HEADERS, check_record};
+use crate::limits::{
+    LimitExceeded, MAX_HEADER_BYTES, MAX_HEADERS, MAX_SMALL_RECORD_BYTES, check_record,
+};
 
 /// Tag bytes: field number and wire type LEN. All fields with bytes have these.
 pub(super) const FIELD_1: u8 = 0x0a;
@@ -286,6 +288,12 @@ impl<'a> RecordView<'a> {
     /// Whether releases before 0.9.0 would refuse the record because of its headers.
     pub(super) fn has_large_headers(&self) -> bool {
         self.header_count > MAX_HEADERS || self.header_bytes > MAX_HEADER_BYTES
+    }
+
+    /// Whether releases before 0.10.0 would refuse the record because of its size.
+    pub(super) fn is_large(&self) -> bool {
+        let content_bytes = self.value.len() + self.key.map_or(0, <[u8]>::len) + self.header_bytes;
+        quorate_packing::record_bytes(content_bytes, self.header_count) > MAX_SMALL_RECORD_BYTES
     }
 
     /// Checks the record's sizes.

@@ -161,7 +161,9 @@ impl LogUpdate {
         let copied = self.cursors.iter().map(|(name, _)| name);
         let has_pages = copied.chain(&self.deleted_cursors).chain(leased).any(CursorName::is_page);
         let has_aging = self.source.as_ref().is_some_and(|source| source.aging != Aging::default());
-        if has_pages || has_aging || self.is_schedule() {
+        let mut batches = self.batches.iter().chain(&self.reshape.earlier);
+        let has_large_record = batches.any(|batch| batch.level() == FormatLevel::SERVICE);
+        if has_pages || has_aging || has_large_record || self.is_schedule() {
             return FormatLevel::SERVICE;
         }
         let has_additions = |source: &SourceLog| {

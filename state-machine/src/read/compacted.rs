@@ -5,6 +5,7 @@ use std::ops::Range;
 use super::{Reader, StoredBatch};
 use crate::{
     batch::{self, Body},
+    limits::MAX_SMALL_RECORD_BYTES,
     outcome::LogDescription,
     table::{Row, compaction::page::Size},
     types::{Offset, TimestampMs},
@@ -14,7 +15,7 @@ use crate::{
 /// The compacted records of a range of offsets.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CompactedPage {
-    /// One for each run of rows with consecutive offsets and the same timestamp.
+    /// One for each run of small rows with consecutive offsets and the same timestamp.
     pub batches: Vec<StoredBatch>,
     /// The page has all records below this offset.
     pub next: Offset,
@@ -45,7 +46,6 @@ impl<V: View> Reader<V> {
         let mut left = Size { rows: max_records, bytes: max_bytes };
         let last_of_full_page = rows.iter().find(|row| left.is_used_up_by(row));
         let next = last_of_full_page.map_or(offsets.end, |last| Offset(last.offset.0 + 1));
-        let is_run = |a: &Row, b: &Row| a.offset.0 + 1 == b.offset.0 && a.timestamp == b.timestamp;
         Ok(CompactedPage { batches: rows.chunk_by(is_run).map(batch_of).collect(), next })
     }
 
@@ -90,6 +90,12 @@ impl<V: View> Reader<V> {
         let records = most.min(log.start_offset.0 - first.offset.0);
         Ok(Some(Ahead { records, oldest: first.timestamp }))
     }
+}
+
+/// Whether two rows share a batch. A large one stays alone, so that the batch is within the limits of an append.
+fn is_run(first: &Row, second: &Row) -> bool {
+    let are_small = first.record.len().max(second.record.len()) <= MAX_SMALL_RECORD_BYTES;
+    are_small && first.offset.0 + 1 == second.offset.0 && first.timestamp == second.timestamp
 }
 
 fn batch_of(rows: &[Row]) -> StoredBatch {

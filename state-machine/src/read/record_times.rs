@@ -3,7 +3,7 @@
 use super::{Reader, StoredBatch};
 use crate::{
     batch, keys,
-    limits::MAX_RECORD_BYTES,
+    limits::SEARCH_PAGE_BYTES,
     outcome::LogDescription,
     record_times::{first_reaching, signed},
     types::{Incarnation, Offset, TimestampMs},
@@ -24,7 +24,7 @@ impl<V: View> Reader<V> {
     ) -> Result<Option<Offset>, ViewError> {
         let by_batch =
             self.offset_for_timestamp(log, TimestampMs(time_ms.try_into().unwrap_or(0)))?;
-        let read = |from, to| self.batches(log.incarnation, from, to, MAX_RECORD_BYTES);
+        let read = |from, to| self.batches(log.incarnation, from, to, SEARCH_PAGE_BYTES);
         self.offset_for_record_time_with(log, time_ms, by_batch, &read)
     }
 

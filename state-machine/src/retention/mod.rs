@@ -48,12 +48,19 @@ pub struct Retention {
 
 /// The limit that an append would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("it has {has} of at most {max} {unit}, and the append has {more}")]
+#[error("it has {has} of at most {max} {unit}, and the append has {more}{}", self.outlook())]
 pub struct Full {
     unit: &'static str,
     has: u64,
     more: u64,
     max: u64,
+}
+
+impl Full {
+    /// Warns a caller that would wait for space in vain.
+    fn outlook(&self) -> &'static str {
+        if self.more > self.max { ", which would not fit into the empty log either" } else { "" }
+    }
 }
 
 /// Retention of a log, with what is needed to enforce it.
