@@ -27,6 +27,7 @@ LONG_TESTS=(
   commands::a_comparison
   credentials::year::
   join::what_is_refused_says_what_to_do
+  jwts::many::
   kafka::churn::
   kill_points::death_at_every_step
   large::a_million_operations
@@ -34,7 +35,11 @@ LONG_TESTS=(
   placement::plan::tests::a_hundred_nodes
   placement_status::the_checks_follow_a_group
   sdk::copies::cuts_add_up
+  service::damage::large::
   service::identity::a_backup_of_a_node_that_ran
+  service::large_records::memory::
+  service::large_records::slow_line::
+  service::large_records::the_largest_records_pass_through
   service::placement::a_move_ends_whichever_step
   service::rebuild::a_node_is_not_rebuilt_while
   service::segments::snapshots_carry_only
@@ -244,6 +249,7 @@ stage_sdk_faults() {
 }
 
 stage_kafka_clients() {
+  build_sdks
   with_programs services/kafka/clients/check.sh
   with_programs services/kafka/clients/check.sh --next-to "${RELEASES[-1]}"
   with_programs services/kafka/clients/check.sh --own-suites

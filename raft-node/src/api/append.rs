@@ -52,6 +52,9 @@ async fn any_part(
             intake.check(Sent::appended(wire)?, || !for_table && intake.may_pack(&log))?
         }
     };
+    if batch.fields.has_large_record {
+        Box::pin(levels::needs_for_large_record(context, group)).await?;
+    }
     let (level, what) = match level {
         FormatLevel::SAFEGUARDS if batch.fields.has_ttl => (level, "a time to live"),
         FormatLevel::SAFEGUARDS => (level, "a record with more than 64 headers or 64 KiB of them"),
@@ -249,9 +252,11 @@ pub(super) async fn append_multi(
         bytes += part.batch.body.plain_len();
         parts.push(part);
     }
-    limits::check_entry_bytes(bytes + parts.iter().map(tables::condition_bytes).sum::<usize>())?;
+    let entry_bytes = bytes + parts.iter().map(tables::condition_bytes).sum::<usize>();
+    limits::check_entry_bytes(entry_bytes)?;
     let (_, group) =
         home.ok_or_else(|| ApiError::invalid("the append has no parts; it needs at least one"))?;
+    levels::needs_for_bytes(context, group, entry_bytes).await?;
     let acks = cursors::acks(context, group, &parts, request.acknowledgements).await?;
     drop(reserved);
     let command = Append { parts, acks };

@@ -23,7 +23,7 @@ use super::{
     append_limit::discard,
     context::{Context, Deadline},
     errors::ApiError,
-    read,
+    read, request_limit,
 };
 use crate::{connections::MAX_ANONYMOUS_BYTES, runtime};
 
@@ -85,7 +85,7 @@ where
         }
         let is_anonymous = ANONYMOUS.contains(&request.uri().path());
         if !is_anonymous && !context.access.may_be_stranger(context, &mut request) {
-            return Either::Left(self.inner.call(read::in_pieces(request, max_request_bytes)));
+            return Either::Left(self.inner.call(bounded(request, max_request_bytes)));
         }
         let context = context.clone();
         let unready = self.inner.clone();
@@ -96,11 +96,15 @@ where
                 false => authenticate(&context, request).await,
             };
             match admitted {
-                Ok(request) => inner.call(read::in_pieces(request, max_request_bytes)).await,
+                Ok(request) => inner.call(bounded(request, max_request_bytes)).await,
                 Err(refusal) => Ok(refusal.into_status().into_http()),
             }
         }))
     }
+}
+
+fn bounded(request: http::Request<Body>, max_request_bytes: usize) -> http::Request<Body> {
+    read::in_pieces(request_limit::limited(request, max_request_bytes), max_request_bytes)
 }
 
 async fn authenticate(

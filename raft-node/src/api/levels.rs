@@ -7,7 +7,11 @@ use quorate_proto::{
     admin::v1::{HeldBackBy, RaiseLevelRequest, RaiseLevelResponse},
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{level::FormatLevel, types::GroupId};
+use quorate_state_machine::{
+    level::FormatLevel,
+    limits::{MAX_SMALL_MULTI_BYTES, MAX_SMALL_RECORD_BYTES},
+    types::GroupId,
+};
 
 use super::{
     access::Caller,
@@ -56,6 +60,29 @@ pub(super) async fn needs(
         }
         runtime::sleep(CHECK_EVERY).await;
     }
+}
+
+/// [`needs`] for a record over [`MAX_SMALL_RECORD_BYTES`]. The refusal has that limit.
+pub(super) async fn needs_for_large_record(context: &Context, id: GroupId) -> Result<(), ApiError> {
+    let reached = needs(context, id, FormatLevel::SERVICE, "a record of more than 1 MiB").await;
+    reached.map_err(|error| match error.0.kind() {
+        ErrorKind::Unsupported => error.limited_by("record_bytes", MAX_SMALL_RECORD_BYTES as u64),
+        _ => error,
+    })
+}
+
+/// [`needs`] for a command whose batches have `bytes` together.
+pub(super) async fn needs_for_bytes(
+    context: &Context,
+    id: GroupId,
+    bytes: usize,
+) -> Result<(), ApiError> {
+    if bytes <= MAX_SMALL_MULTI_BYTES {
+        return Ok(());
+    }
+    let what = format!("a request with more than {MAX_SMALL_MULTI_BYTES} bytes of batches");
+    // Boxed, so that the futures of ordinary requests don't grow.
+    Box::pin(needs(context, id, FormatLevel::SERVICE, &what)).await
 }
 
 fn may_accept(member: &HeldBack, level: FormatLevel) -> bool {

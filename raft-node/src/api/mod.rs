@@ -63,6 +63,7 @@ pub mod receipts;
 mod recent;
 mod refill;
 pub mod relay;
+mod request_limit;
 mod request_stream;
 mod restore_group;
 mod retention;

@@ -14,6 +14,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use super::{
     access::{Credentials, Need, Needs, needs},
+    answers::Held,
     append, append_stream, assignments, attributes,
     context::{Context, Deadline, open, open_stream, unary},
     cursor_list, cursors, forward, logs, metadata, read,
@@ -167,15 +168,16 @@ impl LogService for Logs {
         if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
             return relay::unary(&self.context, group, request).await;
         }
-        let (_, request, deadline) = open(&self.context, request).await?;
-        let answer = match read::get(&self.context, &request, deadline).await {
+        let (credentials, request, deadline) = open_stream(&self.context, request).await?;
+        let found = read::get_within(&self.context, &credentials, &request, deadline).await;
+        let (answer, held) = match found {
             Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
-                forward::get(&self.context, request, deadline, error).await?
+                (forward::get(&self.context, request, deadline, error).await?, Held::default())
             }
-            answer => answer?,
+            found => found?,
         };
         let metadata = metadata::of(answer.header.as_slice());
-        Ok(with_metadata(answer, metadata))
+        Ok(held.until_encoded(with_metadata(answer, metadata)))
     }
 
     type ScanTableStream = read::Scan;

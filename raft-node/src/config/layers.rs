@@ -265,7 +265,11 @@ impl Layers {
             origins.insert(path, origin);
             put(&mut table, path, value);
         }
-        let config = Config::deserialize_checked(table)?;
+        let mut config = Config::deserialize_checked(table)?;
+        if !origins.contains_key("limits.max_request_mb") {
+            let limits = &mut config.limits;
+            limits.max_request_mb = limits.max_request_mb.min(limits.inflight_mb);
+        }
         let (problems, warnings) = relations::check(&config, &origins);
         if problems.is_empty() {
             Ok(Loaded { config, warnings, origins })

@@ -34,6 +34,8 @@ pub enum Kind {
     Zone,
     /// A list of principals' names.
     Principals,
+    /// The list of identity providers.
+    Issuers,
     /// A folder, or a bucket and a prefix.
     ArchiveUrl,
     /// The URL of an HTTP server.
@@ -233,8 +235,13 @@ pub const KEYS: &[Key] = &[
         number(1, 1_000_000, ""),
         "number of concurrent unary appends (not in a stream); further appends are refused",
     ),
-    // The largest batch (4 MiB) and its frame have to fit.
-    optional("limits.max_request_mb", number(5, 64, "MiB"), "maximum size of a client request"),
+    // The largest batch of several records (4 MiB) and its frame have to fit.
+    optional(
+        "limits.max_request_mb",
+        number(5, 64, "MiB"),
+        "maximum size of a client request. The largest records need 12. The default is at most \
+         limits.inflight_mb",
+    ),
     optional(
         "limits.streams_per_connection",
         number(1, 1_000_000, ""),
@@ -349,6 +356,12 @@ pub const KEYS: &[Key] = &[
         "auth.max_rules_age_s",
         number(5, 86_400, "s"),
         "calls are refused when this node's access rules may be older than this",
+    ),
+    optional(
+        "auth.issuers",
+        Kind::Issuers,
+        "identity providers whose JWTs are accepted; the same on every node \
+         ([keys of an entry](../operating/logins.md#name-the-issuer))",
     ),
     optional("log_output.format", Kind::Choice(&["text", "json"]), "format of log lines"),
     optional(

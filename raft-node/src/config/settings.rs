@@ -6,7 +6,7 @@ use quorate_state_machine::{access::PrincipalName, types::ReadLevel};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::{Compression, ConfigFile, Durability, LogFormat};
+use super::{Compression, ConfigFile, Durability, IssuerSettings, LogFormat};
 use crate::member::NodeId;
 
 /// The effective configuration. Outside of tests only [`super::load`] creates one, after all checks.
@@ -276,6 +276,14 @@ impl Default for State {
     }
 }
 
+/// With this value of `limits.max_request_mb`, a node accepts every request within the product's limits.
+pub const FULL_REQUEST_MB: u64 = 12;
+
+const _: () = assert!(
+    (quorate_state_machine::limits::MAX_ENTRY_BYTES as u64) < FULL_REQUEST_MB << 20,
+    "a request has space for the largest entry and its framing"
+);
+
 /// Limits on the load of one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -297,7 +305,7 @@ impl Default for Limits {
         Self {
             inflight_mb: 64,
             inflight_appends: 2048,
-            max_request_mb: 8,
+            max_request_mb: FULL_REQUEST_MB,
             streams_per_connection: 1000,
         }
     }
@@ -477,11 +485,14 @@ pub struct Auth {
     pub administrators: Vec<PrincipalName>,
     /// Calls are refused when this node's rules may be older than this, seconds.
     pub max_rules_age_s: u64,
+    /// The identity providers whose JWTs are accepted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub issuers: Vec<IssuerSettings>,
 }
 
 impl Default for Auth {
     fn default() -> Self {
-        Self { administrators: Vec::new(), max_rules_age_s: 300 }
+        Self { administrators: Vec::new(), max_rules_age_s: 300, issuers: Vec::new() }
     }
 }
 

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use quorate_state_machine::limits::MAX_ENTRY_BYTES;
 use quorate_tls::line::Keepalive;
 
 use crate::connections::{dial::Dialer, secure::PortSecurity};
 
 /// Largest message that either side accepts. An AppendEntries holds about 2 MiB of entries, or one
-/// entry of at most 8 MiB; the rest is reserved for framing and for larger limits.
+/// entry of at most 11 MiB; the rest is reserved for framing.
 pub const MAX_MESSAGE_BYTES: usize = 16 * 1024 * 1024;
 
 /// Maximum bytes of entries in an append frame; a larger entry travels alone. The log store returns
@@ -19,6 +20,7 @@ const _: () = assert!(
     MAX_FRAME_ENTRY_BYTES + MAX_FRAME_ENTRY_BYTES / 2 < MAX_MESSAGE_BYTES,
     "a full append frame must fit into a message"
 );
+const _: () = assert!(MAX_ENTRY_BYTES < MAX_MESSAGE_BYTES / 4 * 3, "so must the largest entry");
 
 /// Smallest append window of a group, so that it has several frames in flight even with many groups.
 const MIN_GROUP_WINDOW_BYTES: usize = 1024 * 1024;

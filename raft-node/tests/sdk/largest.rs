@@ -1,7 +1,7 @@
 //! The largest batch that is accepted can be read back.
 
 use quorate_client::{
-    Batch, Consistency, Endpoint, MAX_BATCH_BYTES, MAX_RECORD_BYTES, OnUnmet, TailEvent,
+    Batch, Consistency, Endpoint, MAX_BATCH_BYTES, MAX_SMALL_RECORD_BYTES, OnUnmet, TailEvent,
 };
 
 use crate::sdk::{client, cluster::Cluster};
@@ -10,9 +10,11 @@ use crate::sdk::{client, cluster::Cluster};
 fn largest() -> Batch {
     // The bytes around a value in a batch of this size.
     const AROUND: usize = 8;
-    let whole = MAX_RECORD_BYTES - AROUND;
-    let mut values =
-        vec![quorate_local::noise(0, whole).into_bytes(); MAX_BATCH_BYTES / MAX_RECORD_BYTES - 1];
+    let whole = MAX_SMALL_RECORD_BYTES - AROUND;
+    let mut values = vec![
+        quorate_local::noise(0, whole).into_bytes();
+        MAX_BATCH_BYTES / MAX_SMALL_RECORD_BYTES - 1
+    ];
     let rest = MAX_BATCH_BYTES - Batch::of(values.clone()).expect("a batch").bytes().len();
     values.push(vec![7; rest - AROUND]);
     let batch = Batch::of(values).expect("a batch");

@@ -107,7 +107,7 @@ async fn bad_requests_name_what_is_wrong() {
         .create_log(CreateLogRequest { name: long, if_absent: false, ..Default::default() })
         .await;
     assert_eq!(refused(name, ErrorKind::Invalid).limit, "log_name");
-    let big = "v".repeat(2 << 20);
+    let big = "v".repeat((10 << 20) + 1);
     let record = append_if(logs, "a", &[&big], Default::default()).await;
     assert_eq!(refused(record, ErrorKind::Invalid).limit, "record_bytes");
     refused(append_if(logs, "a", &[], Default::default()).await, ErrorKind::Invalid);

@@ -2,6 +2,7 @@
 
 mod deleted;
 mod dropping;
+mod large;
 mod lost;
 mod read_errors;
 mod readers;

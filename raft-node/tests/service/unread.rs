@@ -58,7 +58,7 @@ impl Open {
 
 /// Bytes that are no message, and a message that is larger than a node accepts.
 fn unreadable() -> [Vec<u8>; 2] {
-    let log = "x".repeat(9 << 20);
+    let log = "x".repeat(13 << 20);
     let read = Some(ReadRequest { log, ..ReadRequest::default() });
     let large = TaggedRead { tag: 1, read, timeout_ms: 0, ..Default::default() };
     [vec![0xff; 20], ReadManyRequest { reads: vec![large] }.encode_to_vec()]

@@ -9,7 +9,7 @@ use std::{
 use futures::Stream;
 use quorate_budget::{Account, Share};
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc};
-use tonic::Status;
+use tonic::{Response, Status};
 
 use crate::api::{access::Credentials, context::Context, errors::ApiError};
 
@@ -32,6 +32,14 @@ pub(in crate::api) struct Allowance {
 pub(in crate::api) struct Held {
     share: Option<Share>,
     _turn: Option<OwnedMutexGuard<()>>,
+}
+
+impl Held {
+    /// Keeps the memory of a call's only answer until its frame counts instead.
+    pub(in crate::api) fn until_encoded<T>(self, mut answer: Response<T>) -> Response<T> {
+        answer.extensions_mut().insert(Arc::new(self));
+        answer
+    }
 }
 
 impl Allowance {

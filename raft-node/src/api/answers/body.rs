@@ -20,7 +20,7 @@ use tonic::{
 };
 use tower_layer::Layer;
 
-use super::STALLED_AFTER;
+use super::{Held, STALLED_AFTER};
 use crate::{
     api::{access::Credentials, context::Context},
     connections::{ClientInfo, Closer},
@@ -167,7 +167,8 @@ where
         let line = connection.progress.clone();
         let credentials = Credentials::of_call(&mut request).clone();
         let context = self.context.clone();
-        let count = move |inner: Body| {
+        let count = move |mut response: http::Response<Body>| {
+            let unencoded = response.extensions_mut().remove::<Arc<Held>>();
             let reader = Arc::new(Reader {
                 id: context.answers.next_id.fetch_add(1, Ordering::Relaxed),
                 context,
@@ -178,15 +179,17 @@ where
                 unread: Mutex::new(Unread { frames: 0, wants_more: false, since: runtime::now() }),
             });
             reader.context.answers.readers.lock().insert(reader.id, Arc::downgrade(&reader));
-            Body::new(Counted { inner, reader, last: None })
+            response.map(|inner| Body::new(Counted { inner, reader, unencoded, last: None }))
         };
-        Either::Right(Box::pin(self.inner.call(request).map_ok(|response| response.map(count))))
+        Either::Right(Box::pin(self.inner.call(request).map_ok(count)))
     }
 }
 
 struct Counted {
     inner: Body,
     reader: Arc<Reader>,
+    /// See [`Held::until_encoded`].
+    unencoded: Option<Arc<Held>>,
     /// tonic keeps the buffer of its last frame, and reuses it unless it is shared. Sharing it makes the next small
     /// message, such as a tail's heartbeat, release a large buffer.
     last: Option<Bytes>,
@@ -200,7 +203,7 @@ impl HttpBody for Counted {
         mut self: Pin<&mut Self>,
         waker: &mut Waker<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let Self { inner, reader, last } = &mut *self;
+        let Self { inner, reader, unencoded, last } = &mut *self;
         let polled = Pin::new(inner).poll_frame(waker);
         {
             let mut unread = reader.unread.lock();
@@ -211,6 +214,8 @@ impl HttpBody for Counted {
         }
         polled.map_ok(|frame| {
             frame.map_data(|bytes| {
+                // Released first, so that the answer never counts twice.
+                *unencoded = None;
                 *last = (bytes.len() > UNCOUNTED_BYTES).then(|| bytes.clone());
                 if last.is_some() { reader.count(bytes) } else { bytes }
             })

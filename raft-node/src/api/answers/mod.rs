@@ -1,6 +1,6 @@
 //! The one budget for the answers that callers have not taken yet.
 //!
-//! - `allowance`: reads, tails and scans wait for their tenant's part before they queue a large message.
+//! - `allowance`: reads, tails, scans and gets wait for their tenant's part before they queue a large message.
 //! - `body`: whatever any call hands to HTTP/2 counts until it is sent.
 //!
 //! HTTP/2 can't take a message back. So memory is freed by closing the connection of a caller that has stopped reading,

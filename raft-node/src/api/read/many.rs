@@ -22,7 +22,7 @@ use quorate_proto::v1::{
     CallRead, GetKeysRequest, ReadAnswer, ReadManyRequest, ReadManyResponse, ReadRequest,
     TaggedRead, read_answer::Result as Answer,
 };
-use quorate_state_machine::store::DiskWaits;
+use quorate_state_machine::{limits::MAX_BATCH_BYTES, store::DiskWaits};
 use tonic::{Status, Streaming};
 
 use super::{MAX_ANSWER_BYTES, serve, table};
@@ -180,8 +180,22 @@ async fn answer(context: Arc<Context>, credentials: Credentials, read: TaggedRea
         }
         _ => Err(ApiError::invalid("a tagged read needs either `read` or `get` or `call`")),
     };
-    let result = result.unwrap_or_else(|error| Answer::Error(*error.0));
+    let result = match result {
+        Ok(answer) if has_large_record(&answer) => Answer::CallRead(CallRead::Large.into()),
+        Ok(answer) => answer,
+        Err(error) => Answer::Error(*error.0),
+    };
     ReadAnswer { tag, result: Some(result) }
+}
+
+/// Whether an answer is larger than any batch of several records. It then needs a call of its own, which can wait for
+/// the node's budget without holding up the stream's other reads.
+fn has_large_record(answer: &Answer) -> bool {
+    match answer {
+        Answer::Ok(read) => read.batches.iter().any(|stored| stored.batch.len() > MAX_BATCH_BYTES),
+        Answer::Rows(found) => found.rows.len() == 1 && found.encoded_len() > MAX_BATCH_BYTES,
+        _ => false,
+    }
 }
 
 async fn read_one(

@@ -59,7 +59,7 @@ pub(super) use self::{
     many::{Answers as ManyAnswers, many},
     packings::{Packings, without_records},
     serve::read,
-    table::{Scan, get, scan},
+    table::{Scan, get_within, scan},
     tail::tail,
     tail_many::{TailAnswers, tail_many},
     verbatim::Bypass,
@@ -79,7 +79,7 @@ use crate::{
 };
 
 /// The message size that gRPC clients accept by default, less a margin for what surrounds the
-/// answers. A single batch may be larger, as `log.proto` states.
+/// answers. A single batch or row may be larger, as `log.proto` states.
 const MAX_ANSWER_BYTES: usize = 4 * 1024 * 1024 - 64 * 1024;
 
 pub(super) type ResponseStream = Pin<Box<dyn Stream<Item = Result<ReadResponse, Status>> + Send>>;

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use quorate_state_machine::{
-    limits::MAX_RECORD_BYTES,
+    limits::SEARCH_PAGE_BYTES,
     outcome::LogDescription,
     read::{CompactedPage, LogRange, StoredBatch},
     store::ReadView,
@@ -70,7 +70,7 @@ impl<'a> Source<'a> {
         let Some((state, log)) = self.state else { return Ok(None) };
         let found = runtime::in_place(|| {
             let by_batch = self.search(state, log, TimestampMs(time_ms.try_into().unwrap_or(0)))?;
-            let read = |from, to| self.stored(state, from, to, MAX_RECORD_BYTES);
+            let read = |from, to| self.stored(state, from, to, SEARCH_PAGE_BYTES);
             state.offset_for_record_time_with(log, time_ms, by_batch, &read)
         })?;
         Ok(Some(found.unwrap_or(log.next_offset)))

@@ -13,7 +13,7 @@ use quorate_state_machine::{
     outcome::{LogDescription, Refused},
     planted,
     store::ReadView,
-    table::{Row, Table, after_prefix},
+    table::{Table, after_prefix},
     types::Offset,
 };
 use tonic::Status;
@@ -90,7 +90,7 @@ fn check_serves_keys(
 }
 
 /// Answers from this replica.
-pub(in crate::api) async fn get(
+pub(super) async fn get(
     context: &Context,
     request: &GetKeysRequest,
     deadline: Deadline,
@@ -119,7 +119,7 @@ pub(in crate::api) async fn get(
             }
             let row = wire_row(row)?;
             bytes += row.encoded_len() + 4;
-            if bytes > MAX_ANSWER_BYTES {
+            if bytes > MAX_ANSWER_BYTES && !rows.is_empty() {
                 let why = format!(
                     "the rows of these keys have more than {MAX_ANSWER_BYTES} bytes. Ask for fewer keys, or scan \
                      the table"
@@ -136,6 +136,17 @@ pub(in crate::api) async fn get(
         if request.keys.len() <= FEW_KEYS { look_up() } else { runtime::DISK_WAITS.run(look_up) }?;
     let header = header(context, group, &view.provenance, Some(&log));
     Ok(GetKeysResponse { header: Some(header), rows, newest_deletion })
+}
+
+/// Like [`get`], but it waits until the answer fits into the node's budget.
+pub(in crate::api) async fn get_within(
+    context: &Context,
+    credentials: &Credentials,
+    request: &GetKeysRequest,
+    deadline: Deadline,
+) -> Result<(GetKeysResponse, Held), ApiError> {
+    let allowance = Allowance::of(context, credentials);
+    allowance.make(|| get(context, request, deadline), GetKeysResponse::encoded_len).await
 }
 
 /// Where a scan continues.

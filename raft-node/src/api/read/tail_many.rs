@@ -8,7 +8,7 @@
 use std::{collections::BTreeMap, future::poll_fn, sync::Arc};
 
 use futures::{
-    StreamExt,
+    Stream, StreamExt,
     stream::{self, BoxStream},
 };
 use quorate_proto::{
@@ -22,6 +22,7 @@ use tokio::sync::mpsc;
 use tonic::{Status, Streaming};
 
 use super::{
+    MAX_ANSWER_BYTES,
     cursor::MESSAGE_BYTES,
     outlet::{Outlet, Queue, Queued, SharedOutlet},
     quiet::QuietTails,
@@ -70,7 +71,17 @@ pub(in crate::api) fn tail_many(
         tails.requests.pause();
         Ok::<_, Status>(answers.map(|answers| (TailManyResponse { answers }, tails)))
     });
-    messages.boxed()
+    messages.flat_map(releasing).boxed()
+}
+
+/// A stream keeps the buffer of its last message, which counts in no budget. So an empty message follows a large one.
+fn releasing(
+    message: Result<TailManyResponse, Status>,
+) -> impl Stream<Item = Result<TailManyResponse, Status>> {
+    let answers = message.iter().flat_map(|message| &message.answers);
+    let bytes: usize = answers.map(|answer| answer.cost_bytes as usize).sum();
+    let empty = (bytes > MAX_ANSWER_BYTES).then_some(Ok(TailManyResponse::default()));
+    stream::iter(std::iter::once(message).chain(empty))
 }
 
 struct Tails {

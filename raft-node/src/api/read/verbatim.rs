@@ -18,6 +18,7 @@ use prost::{
     encoding::{WireType, encode_key, encode_varint},
 };
 use quorate_proto::v1::{ReadResponse, StoredBatch};
+use quorate_state_machine::limits::MAX_BATCH_BYTES;
 use tonic::{
     Status,
     body::Body,
@@ -112,7 +113,12 @@ impl hyper::body::Body for Answers {
             let Some(answers) = &mut self.answers else { return Poll::Ready(None) };
             let status = match std::task::ready!(answers.poll_next_unpin(cx)) {
                 Some(Ok(answer)) => {
-                    self.pieces = pieces_of(answer).into_iter();
+                    let mut pieces = pieces_of(answer);
+                    if pieces.last().is_some_and(|last| last.len() > MAX_BATCH_BYTES) {
+                        // A stream's last frame stays in memory until the next one.
+                        pieces.push(Bytes::new());
+                    }
+                    self.pieces = pieces.into_iter();
                     continue;
                 }
                 Some(Err(status)) => status,

@@ -1,6 +1,7 @@
 //! Tables of good and bad configurations, with the exact messages.
 
 mod bad;
+mod issuers;
 mod page;
 
 use std::{
@@ -71,9 +72,15 @@ fn what_is_not_set_has_its_default() {
         Raft { heartbeat_ms: 75, election_min_ms: 225, election_max_ms: 450, threads: 0 }
     );
     assert_eq!(config.log.segment_bytes(), 64 * 1024 * 1024);
-    assert_eq!(config.limits.max_request_bytes(), 8 * 1024 * 1024);
+    assert_eq!(config.limits.max_request_bytes(), 12 * 1024 * 1024);
     assert_eq!(config.advertise_peer(), "127.0.0.1:7201");
     assert_eq!(config.others().map(|n| n.id).collect::<Vec<_>>(), [2, 3]);
+}
+
+#[test]
+fn the_default_size_of_a_request_fits_into_a_small_limit_on_appends_in_flight() {
+    let config = try_load(GOOD, &[], &[("limits.inflight_mb", "8")]).unwrap().config;
+    assert_eq!(config.limits.max_request_mb, 8);
 }
 
 #[test]
@@ -314,6 +321,7 @@ fn the_table_of_keys_is_the_configuration() {
     config.listen.advertise_client = Some("a:1".into());
     config.listen.advertise_peer = Some("a:2".into());
     config.auth.administrators = vec![PrincipalName::new("ann").unwrap()];
+    config.auth.issuers = issuers::configured();
     let file = Some("a.pem".into());
     config.name = Some("a".to_owned());
     config.join = vec!["a:1".to_owned()];

@@ -111,7 +111,7 @@ fn malformed() -> Vec<AppendPart> {
         Packed { packing: Packing::Kafka.into(), ..zstd(&plain) },
         // These two unpack, but not to a valid batch.
         zstd(&[0xff; 10_000]),
-        zstd(&batch(2 << 20)),
+        Packed { plain_bytes: 5 << 20, ..with(&zstd(&plain), bomb()) },
     ];
     for good in [zstd(&plain), kafka(1).into()] {
         for plain_bytes in [0, good.plain_bytes - 1, good.plain_bytes + 1, u32::MAX] {

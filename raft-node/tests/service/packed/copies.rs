@@ -62,7 +62,7 @@ async fn a_copy_keeps_the_records_and_the_sent_size_in_any_form() {
 #[tokio::test]
 async fn a_copy_is_checked_and_limited_as_if_it_were_plain() {
     let (cluster, mut logs) = start(1, "").await;
-    for _ in 0..5 {
+    for _ in 0..11 {
         send(&mut logs, packed_part(zstd(&batch(1_000_000)))).await.unwrap();
     }
     let batches = export(&cluster, LOG, BOTH).await;
