@@ -15,6 +15,12 @@ const BLOCK: usize = 512;
 /// Enough filler that a damaged id does not fit it by chance.
 const MIN_FILLER: usize = 8;
 
+/// A filler of this size repeats its beginning, because the suite is usually built without optimization.
+const REPEATING_BYTES: usize = 1_000_000;
+
+/// The length of that beginning. It is a prime, so that swapped blocks of a file or a message show.
+const PERIOD_BYTES: usize = 70_001;
+
 /// The payload of a record, `length` bytes long but at least 25.
 #[must_use]
 pub fn encode(id: RecordId, length: usize) -> Vec<u8> {
@@ -22,12 +28,17 @@ pub fn encode(id: RecordId, length: usize) -> Vec<u8> {
     let filler_len = length.saturating_sub(HEAD).max(MIN_FILLER);
     bytes.reserve_exact(filler_len);
     let mut seed = Seed::new(id.0 ^ ((filler_len as u64) << 48));
-    while bytes.len() < HEAD + filler_len {
+    let random_len = if filler_len < REPEATING_BYTES { filler_len } else { PERIOD_BYTES };
+    while bytes.len() < HEAD + random_len {
         for byte in seed.next_u64().to_le_bytes() {
-            if bytes.len() < HEAD + filler_len {
+            if bytes.len() < HEAD + random_len {
                 bytes.push(b'a' + byte % 26);
             }
         }
+    }
+    while bytes.len() < HEAD + filler_len {
+        let missing = HEAD + filler_len - bytes.len();
+        bytes.extend_from_within(HEAD..HEAD + missing.min(PERIOD_BYTES));
     }
     bytes
 }
@@ -40,8 +51,9 @@ pub fn encode_compressible(id: RecordId, length: usize) -> Vec<u8> {
     // Packers judge a batch by its first bytes, so the repetitions are close to each other.
     for block in bytes[HEAD..].chunks_mut(BLOCK) {
         let period = (block.len() / 4).max(MIN_FILLER);
-        for at in period..block.len() {
-            block[at] = block[at - period];
+        for at in (period..block.len()).step_by(period) {
+            let length = period.min(block.len() - at);
+            block.copy_within(..length, at);
         }
     }
     bytes
@@ -74,6 +86,17 @@ mod tests {
     fn a_payload_names_its_record_unless_it_is_damaged() {
         check(encode);
         check(encode_compressible);
+    }
+
+    #[test]
+    fn every_part_of_a_large_payload_is_checked() {
+        for form in [encode, encode_compressible] {
+            let mut bytes = form(RecordId(0xabcd), 10 << 20);
+            assert_eq!((bytes.len(), decode(&bytes)), (10 << 20, Some(RecordId(0xabcd))));
+            assert_eq!(decode(&bytes[..bytes.len() - PERIOD_BYTES]), None);
+            bytes.copy_within(1 << 20..2 << 20, 9 << 20);
+            assert_eq!(decode(&bytes), None);
+        }
     }
 
     fn check(form: fn(RecordId, usize) -> Vec<u8>) {

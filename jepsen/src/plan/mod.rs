@@ -140,6 +140,11 @@ impl Plan {
                 reasons.insert("a soak takes no faults and no operations".to_owned());
             }
         }
+        let mix = self.clients.mix(self.clients.rate);
+        if self.clients.large_records > 0 && mix.is_none_or(|mix| mix.large_records == 0) {
+            reasons
+                .insert("--large-records needs a workload such as mixed, and no --sdk".to_owned());
+        }
         reasons.extend(archive::conflicts(self));
         reasons.extend(gateways::conflicts(self));
         reasons.extend(past::conflicts(self));

@@ -36,6 +36,10 @@ pub struct Clients {
     /// Number of clients.
     #[arg(long, default_value_t = 12, value_parser = clap::value_parser!(u64).range(3..=512))]
     pub concurrency: u64,
+    /// Also append this many records of 1, 4 and 10 MiB, give or take a byte.
+    #[arg(long, default_value_t = 0, value_name = "COUNT", conflicts_with = "sdk")]
+    #[serde(default)]
+    pub large_records: u8,
 }
 
 /// Runs of version 0.8.0 and earlier have stored a single workload.
@@ -56,6 +60,7 @@ impl Clients {
             program: None,
             rate,
             concurrency: 12,
+            large_records: 0,
         }
     }
 
@@ -72,7 +77,7 @@ impl Clients {
             // Kafka's clients decide which records share a batch. The topic refuses the large ones.
             Some(sdk) if sdk.is_kafka() => Mix { max_records: 1, large_one_in: 200, ..mix },
             Some(_) => Mix { large_one_in: 0, ..mix },
-            None => mix,
+            None => Mix { large_records: self.large_records.into(), ..mix },
         })
     }
 }
@@ -125,6 +130,8 @@ pub enum Workload {
     Transactions,
     /// Records that are scheduled for a log that is often full, some of which are cancelled.
     Scheduled,
+    /// A client that logs in with JWTs of a few seconds, which are renewed through its token file.
+    Logins,
 }
 
 impl Workload {
@@ -141,6 +148,7 @@ impl Workload {
             Self::Archive => &[Need::Service(Service::Archiver)],
             Self::Sites => &[Need::Service(Service::Mirror)],
             Self::Application | Self::Transactions => &[Need::Service(Service::Kafka)],
+            Self::Logins => &[Need::Secured, Need::Issuer],
             _ => &[],
         }
     }
@@ -173,9 +181,12 @@ impl Workload {
             Self::Sites => return None,
             Self::Append => Mix { plain: writers, expect_one_in: 0, ..none },
             // These run next to their own clients, because the checks of every run watch appends.
-            Self::Application | Self::Keys | Self::Locks | Self::Transactions | Self::Scheduled => {
-                Mix { producers: 3, readers: 1, ..none }
-            }
+            Self::Application
+            | Self::Keys
+            | Self::Locks
+            | Self::Transactions
+            | Self::Scheduled
+            | Self::Logins => Mix { producers: 3, readers: 1, ..none },
             Self::Idempotent => Mix { producers: writers, ..none },
             Self::ExpectedOffset => Mix { plain: writers, expect_one_in: 1, ..none },
             Self::Fencing => Mix { fenced: writers, ..none },

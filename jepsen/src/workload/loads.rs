@@ -18,6 +18,7 @@ use super::{
     keys::KeysLoad,
     kinds::{Clients, Workload},
     locks::LocksLoad,
+    logins::LoginsLoad,
     redrive, retention,
     scheduled::ScheduledLoad,
     sites::{self, SitesLoad},
@@ -78,6 +79,7 @@ pub struct Loads {
     direct: Mutex<Option<DirectLoad>>,
     keys: Mutex<Option<KeysLoad>>,
     locks: Mutex<Option<LocksLoad>>,
+    logins: Mutex<Option<LoginsLoad>>,
     scheduled: Mutex<Option<ScheduledLoad>>,
     sites: Mutex<Option<SitesLoad>>,
     transactions: Mutex<Option<TransactionsLoad>>,
@@ -106,9 +108,13 @@ impl Loads {
         if clients.workload.contains(&Workload::Locks) {
             locks = Some(LocksLoad::start(world, 0, hazards.fast_clocks)?);
         }
+        let has_right_clocks = !hazards.wrong_clocks && !hazards.fast_clocks;
+        let mut logins = None;
+        if clients.workload.contains(&Workload::Logins) {
+            logins = Some(LoginsLoad::start(world, has_right_clocks).await?);
+        }
         let mut scheduled = None;
         if clients.workload.contains(&Workload::Scheduled) {
-            let has_right_clocks = !hazards.wrong_clocks && !hazards.fast_clocks;
             scheduled = Some(ScheduledLoad::start(world, has_right_clocks).await?);
         }
         let mut transactions = None;
@@ -130,6 +136,7 @@ impl Loads {
             }
             if hazards.no_large_batches {
                 mix.large_one_in = 0;
+                mix.large_records = 0;
             }
             mix.fast_clocks = hazards.fast_clocks;
             mix.wrong_clocks = hazards.wrong_clocks;
@@ -171,6 +178,7 @@ impl Loads {
             direct: Mutex::new(direct),
             keys: Mutex::new(keys),
             locks: Mutex::new(locks),
+            logins: Mutex::new(logins),
             scheduled: Mutex::new(scheduled),
             sites: Mutex::new(sites),
             transactions: Mutex::new(transactions),
@@ -192,6 +200,9 @@ impl Loads {
         }
         if let Some(locks) = &*self.locks.lock().await {
             locks.until_served().await?;
+        }
+        if let Some(logins) = &*self.logins.lock().await {
+            logins.until_served().await?;
         }
         if let Some(scheduled) = &*self.scheduled.lock().await {
             scheduled.until_served().await?;
@@ -247,6 +258,9 @@ impl Loads {
         }
         if let Some(locks) = &mut *self.locks.lock().await {
             locks.move_to(world, handover.to).await?;
+        }
+        if let Some(logins) = &mut *self.logins.lock().await {
+            logins.move_to(world, handover.to).await;
         }
         if let Some(scheduled) = &mut *self.scheduled.lock().await {
             scheduled.move_to(world, handover.to, handover.may_lose_since).await?;
@@ -316,6 +330,9 @@ impl Loads {
         }
         if let Some(locks) = self.locks.lock().await.take() {
             locks.stop().await?;
+        }
+        if let Some(logins) = self.logins.lock().await.take() {
+            logins.stop().await;
         }
         if let Some(scheduled) = self.scheduled.lock().await.take() {
             scheduled.stop().await?;

@@ -64,6 +64,8 @@ pub struct Mix {
     /// One in this many appends is a large batch; with 0, none is. The logs of workers and latecomers get
     /// none, because their limits assume records of one size.
     pub large_one_in: u64,
+    /// This many records of 1 to 10 MiB are appended in addition.
+    pub large_records: usize,
     /// The average time between two operations of a client.
     pub pause: Duration,
     /// How long a client waits for an answer.
@@ -104,6 +106,7 @@ impl Default for Mix {
             max_records: 5,
             record_bytes: 100,
             large_one_in: 32,
+            large_records: 0,
             pause: Duration::from_millis(2),
             deadline: Duration::from_secs(2),
             long_deadline: None,

@@ -4,6 +4,7 @@
 //! - *producers* retry a batch with its sequence until it is acknowledged;
 //! - *plain* writers make one attempt, some with an expected offset;
 //! - *wary* writers wait for all voters, and then ask each of them what it has;
+//! - one writer appends a few *large records*;
 //! - *fenced* writers take over a log from each other by raising its epoch;
 //! - *readers* read the end of a log from any node, linearizable;
 //! - *followers* do so with a staleness bound;
@@ -24,9 +25,11 @@ pub mod groups;
 mod kafka;
 mod keys;
 pub mod kinds;
+mod large_records;
 mod limited;
 pub mod loads;
 mod locks;
+mod logins;
 mod mix;
 mod readers;
 mod recreated;
@@ -185,6 +188,11 @@ impl DirectLoad {
         }
         for number in 0..mix.plain {
             clients.spawn(client("plain", number).write_plainly());
+        }
+        if mix.large_records > 0 && !mix.continues {
+            let mut writer = client("large", 0);
+            writer.direct = Direct::new(endpoints, large_records::DEADLINE)?;
+            clients.spawn(writer.write_large_records());
         }
         for number in 0..mix.wary {
             clients.spawn(client("wary", number).write_warily());

@@ -168,8 +168,9 @@ impl NodeApi {
             }),
             ..ReadRequest::default()
         };
-        let mut stream =
-            LogServiceClient::new(self.channel.clone()).read(request).await?.into_inner();
+        let mut client =
+            LogServiceClient::new(self.channel.clone()).max_decoding_message_size(64 << 20);
+        let mut stream = client.read(request).await?.into_inner();
         while stream.message().await?.is_some() {}
         Ok(())
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures::future::try_join_all;
 use quorate_client::{
     AppendOptions, AppendPart, Batch, Client, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_RECORD_BYTES,
-    Record,
+    MAX_SMALL_RECORD_BYTES, Record,
 };
 use tokio::time::sleep;
 
@@ -25,7 +25,7 @@ use crate::{
 };
 
 const MAX_MULTI_PARTS: usize = 64;
-const MAX_MULTI_BYTES: usize = 8128 << 10;
+const MAX_MULTI_BYTES: usize = 11_200 << 10;
 
 /// A Produce request has one batch of nearly 1 MiB for each partition, and at most 100 MiB.
 const PARTITIONS: u32 = 100;
@@ -34,15 +34,16 @@ const PARTITIONS: u32 = 100;
 const KAFKA_OVERHEAD_BYTES: usize = 128;
 
 /// The requests through the SDK.
-const SDK_REQUESTS: usize = 3;
+const SDK_REQUESTS: usize = 4;
 
 pub async fn send(strike: &mut Strike<'_>) -> Result<Effect> {
     host(strike, Terms { partitions: PARTITIONS, quota: None }, async |strike, tenant| {
         let client = tenant.client()?.with_timeout(TIMEOUT);
-        let value = noise(&mut strike.seed, MAX_RECORD_BYTES);
+        let value = noise(&mut strike.seed, MAX_SMALL_RECORD_BYTES);
         let parts = prepare_parts(tenant, &client, &value).await?;
         let batches = [
             ("batches of the most bytes", batch_of_size(&value, MAX_BATCH_BYTES)?),
+            ("largest records", Batch::of([value.repeat(MAX_RECORD_BYTES / value.len())])?),
             ("batches of the most records", batch_of_most_records(&value)?),
         ];
         // The pauses take half of the fault's time.
@@ -116,7 +117,7 @@ mod tests {
 
     #[test]
     fn the_batches_are_exactly_at_their_limits() {
-        let value = Bytes::from(vec![1; MAX_RECORD_BYTES]);
+        let value = Bytes::from(vec![1; MAX_SMALL_RECORD_BYTES]);
         for bytes in [MAX_BATCH_BYTES, MAX_MULTI_BYTES / MAX_MULTI_PARTS] {
             assert_eq!(batch_of_size(&value, bytes).unwrap().bytes().len(), bytes);
         }

@@ -30,6 +30,9 @@ const CANDIDATES: usize = 40;
 /// Operations a second. The load is light, because the nodes of several plans share the machine.
 pub(super) const RATE: u64 = 30;
 
+/// Every second plan has this many. They amount to about 30 MiB in each replica.
+const LARGE_RECORDS: u8 = 5;
+
 /// The length of a lasting fault. The groups get ten seconds to react, and are watched for as long again.
 const LASTING_MS: u64 = 22_000;
 
@@ -90,6 +93,9 @@ fn empty_plan(number: u64, seed: &mut Seed) -> Plan {
         workloads.push(Workload::Mixed);
     }
     let mut clients = Clients::of(&workloads, RATE);
+    if Seed::new(number).fork("large-records").one_in(2) {
+        clients.large_records = LARGE_RECORDS;
+    }
     if workloads.contains(&Workload::Transactions) {
         topology.kafka_transactions = true;
         clients.transactions_with = (!seed.one_in(3)).then(|| *seed.pick(&Library::ALL));

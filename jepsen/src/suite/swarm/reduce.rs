@@ -103,6 +103,7 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
     add(&|plan| plan.topology.past_programs = None);
     add(&|plan| plan.topology.past = false);
     add(&|plan| plan.clients.transactions_with = None);
+    add(&|plan| plan.clients.large_records = 0);
     add(&|plan| plan.topology.follow = false);
     add(&|plan| plan.topology.nodes = 3);
     add(&|plan| plan.topology.install = Install::Files);
