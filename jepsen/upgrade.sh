@@ -15,7 +15,7 @@ Builds a released version from git (by default the first one, bcff238) and this 
 nodes of the released one. While the released client appends, it upgrades a node, downgrades it again, and
 then upgrades all nodes. Before its turn, the last node needs a snapshot with large batches from an upgraded one.
 The exit code is 0 if no append failed, nothing is lost or repeated, the replicas are equal, both clients still
-work, and all groups have reached the format level of this version.
+work, all groups have reached the format level of this version, and the released client reads a record of 10 MiB.
 
 ci/test.sh --full upgrades runs this for each release.
 
@@ -31,6 +31,9 @@ LOG_NAME=upgraded
 RATE=200
 # Batches that this version would keep in the Raft log's segments, which no release before it can read.
 LARGE_LOG=large
+# Its one record is larger than any release before 0.10.0 can append.
+LARGEST_LOG=largest
+RECORD_BYTES=$((10 << 20))
 
 only_build=no
 case ${1:-} in
@@ -92,6 +95,8 @@ purged_past() { (($(reported purged_index | sed -n 1p) + 0 > $1)); }
 
 # serves N BIN_DIR LOG FILE: whether node N has exactly these lines, read with the client in BIN_DIR.
 serves() { "$2/quorate" read "$3" --node "$(node_address "$1")" --consistency linearizable | cmp -s - "$4"; }
+
+appends_largest() { quorate append "$LARGEST_LOG" "$RUN_DIR/largest" --create >/dev/null; }
 
 # Makes node $1, which runs the released version, catch up by a snapshot from an upgraded node.
 snapshot_to_released() {
@@ -164,6 +169,9 @@ check "so does this one" appended_all "$new_bin"
 echo "line of $commit" | tee -a "$RUN_DIR/lines" | "$old_bin/quorate" append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 echo "line of this version" | tee -a "$RUN_DIR/lines" | quorate append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 check "both go on appending" appended_all "$new_bin"
+{ head -c $((RECORD_BYTES / 4 * 3)) /dev/urandom | base64 -w 0; echo; } >"$RUN_DIR/largest"
+check "this client appends a record of 10 MiB" appends_largest
+check "the client of $commit reads it" serves "$NODES" "$old_bin" "$LARGEST_LOG" "$RUN_DIR/largest"
 check "node $NODES still serves the large batches" serves "$NODES" "$new_bin" "$LARGE_LOG" "$RUN_DIR/large"
 check "the replicas are equal" replicas_equal
 if [[ $failed == yes ]]; then
@@ -172,6 +180,6 @@ if [[ $failed == yes ]]; then
   exit 1
 fi
 end
-rm -f "$RUN_DIR/lines" "$RUN_DIR/large" "$RUN_DIR/enough"
+rm -f "$RUN_DIR/lines" "$RUN_DIR/large" "$RUN_DIR/largest" "$RUN_DIR/enough"
 wipe_run_dir
 good "upgraded"

@@ -413,9 +413,9 @@ func TestInvalidRequestsAreNotSent(t *testing.T) {
 		for name, records := range map[string][]quorate.Record{
 			"no record":                     {},
 			"a large record":                {{Value: big}},
-			"a large batch":                 {{Value: big[1:]}, {Value: big[1:]}, {Value: big[1:]}, {Value: big[1:]}},
+			"a large batch":                 {{Value: big[:quorate.MaxBatchBytes]}, {}},
 			"a long key":                    {{Key: big[:quorate.MaxKeyBytes+1]}},
-			"many headers":                  {{Headers: make([]quorate.Header, quorate.MaxHeaders+quorate.MaxRecordBytes/8+1)}},
+			"many headers":                  {{Headers: make([]quorate.Header, quorate.MaxRecordHeaders+1)}},
 			"a header that no one can read": {{Headers: []quorate.Header{{Name: "\xff"}}}},
 			"a deletion without a key":      {{Deleted: true}},
 		} {

@@ -130,12 +130,15 @@ func (d *Delivery) move(ctx context.Context, attempts int, message string) (*Dea
 	// Drops the rest of a character that the cut has split.
 	message = strings.ToValidUTF8(message[:min(len(message), maxDeadLetterErrorBytes)], "")
 	letter := DeadLetter{Offset: record.Offset, Log: c.options.DeadLetterLog, Attempts: attempts, Error: message}
-	labeled := letter.label(record.Record, c.log, c.cursor, true)
+	labeled := letter.label(record.Record, c.log, c.cursor, func(*Record) bool { return true })
 	err := d.moveAs(ctx, labeled)
-	isRefused := err != nil && err.Effect == EffectNone && (err.Kind == ErrInvalid || err.Kind == ErrUnsupported)
-	if isRefused && labeled.hasLargeHeaders() && !record.hasLargeHeaders() {
-		// A node may run a release before 0.9.0.
-		err = d.moveAs(ctx, letter.label(record.Record, c.log, c.cursor, false))
+	// A node may run an earlier release, whose limits the added headers exceed.
+	for _, isAllowed := range []func(*Record) bool{(*Record).isSmall, (*Record).isSmallWithSmallHeaders} {
+		isRefused := err != nil && err.Effect == EffectNone && (err.Kind == ErrInvalid || err.Kind == ErrUnsupported)
+		if isRefused && !isAllowed(&labeled) && isAllowed(&record.Record) {
+			labeled = letter.label(record.Record, c.log, c.cursor, isAllowed)
+			err = d.moveAs(ctx, labeled)
+		}
 	}
 	// ErrAlreadyAcknowledged means that an earlier call has moved it, and ended before the answer came.
 	if err != nil && err.Kind != ErrAlreadyAcknowledged {
@@ -204,7 +207,7 @@ func (d *Delivery) moveInSteps(ctx context.Context, part AppendPart) *Error {
 }
 
 // Adds headers with the record's origin, as far as they fit.
-func (l DeadLetter) label(record Record, log, cursor string, allowsLargeHeaders bool) Record {
+func (l DeadLetter) label(record Record, log, cursor string, isAllowed func(*Record) bool) Record {
 	origin := []Header{
 		{"dead-letter-log", []byte(log)},
 		{"dead-letter-offset", strconv.AppendUint(nil, l.Offset, 10)},
@@ -223,7 +226,7 @@ func (l DeadLetter) label(record Record, log, cursor string, allowsLargeHeaders 
 	own := record.Headers
 	for _, added := range [][]Header{origin, origin[:len(origin)-1]} {
 		record.Headers = slices.Concat(own, added)
-		if (allowsLargeHeaders || !record.hasLargeHeaders()) && record.check() == nil {
+		if isAllowed(&record) && record.check() == nil {
 			return record
 		}
 	}

@@ -221,12 +221,13 @@ func TestDeadLetterGetsTheHeadersThatFit(t *testing.T) {
 		"binary error":  {quorate.Text("a"), "a\xffb", origin + " dead-letter-error=a\uFFFDb"},
 		"large value":   {quorate.Record{Value: make([]byte, quorate.MaxRecordBytes-90)}, "failed", origin},
 		"largest value": {quorate.Record{Value: make([]byte, quorate.MaxRecordBytes)}, "failed", ""},
+		"1 MiB value":   {quorate.Record{Value: make([]byte, quorate.MaxSmallRecordBytes-90)}, "failed", origin},
 		"many headers":  {quorate.Record{Headers: headers(60)}, "failed", strings.Repeat("h= ", 60) + origin},
 		"more headers":  {quorate.Record{Headers: headers(61)}, "failed", strings.Repeat("h= ", 60) + "h="},
 	} {
 		withCluster(t, func(t *testing.T, cluster *fakeCluster) {
 			cluster.state.create("dead")
-			cluster.state.limitsHeaders = true
+			cluster.state.hasOldLimits = len(test.record.Value) <= quorate.MaxSmallRecordBytes
 			client := cluster.client()
 			_, err := client.Append(t.Context(), "l", test.record)
 			check(t, err)

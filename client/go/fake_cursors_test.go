@@ -314,8 +314,14 @@ func (s *fakeState) appendStep(request *pb.AppendMultiRequest) ([]*pb.AppendedPa
 		if s.logs[part.Log] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_LOG_NOT_FOUND)
 		}
-		hasManyHeaders := func(record *pb.Record) bool { return len(record.Headers) > 64 }
-		if s.limitsHeaders && slices.ContainsFunc(decodeBatch(part.Batch).Records, hasManyHeaders) {
+		exceedsOldLimits := func(record *pb.Record) bool {
+			size := len(record.Value)
+			for _, header := range record.Headers {
+				size += len(header.Key) + len(header.Value)
+			}
+			return len(record.Headers) > 64 || size > 1<<20
+		}
+		if s.hasOldLimits && slices.ContainsFunc(decodeBatch(part.Batch).Records, exceedsOldLimits) {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_INVALID)
 		}
 		producer := part.GetConditions().GetProducer()

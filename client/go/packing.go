@@ -50,9 +50,9 @@ var zstdDecoder = sync.OnceValue(func() *zstd.Decoder {
 	return decoder
 })
 
-// Compresses a batch. Returns nil unless that at least halves it.
+// Compresses a batch. Returns nil unless that at least halves it. No reader unpacks more than MaxBatchBytes.
 func pack(plain []byte) *pb.Packed {
-	if len(plain) < probeBytes || looksRandom(plain) || !isRepetitive(plain[:probeBytes]) {
+	if len(plain) < probeBytes || len(plain) > MaxBatchBytes || looksRandom(plain) || !isRepetitive(plain[:probeBytes]) {
 		return nil
 	}
 	frame := zstdEncoder().EncodeAll(plain, make([]byte, 0, len(plain)/4))

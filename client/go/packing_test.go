@@ -23,7 +23,8 @@ func TestOnlyLargeCompressibleBatchesOfLogsArePacked(t *testing.T) {
 	if _, err := rand.NewChaCha8([32]byte{}).Read(random); err != nil {
 		t.Fatal(err)
 	}
-	for _, batch := range [][]byte{compressible[:probeBytes-1], random, slices.Concat(compressible, random)} {
+	tooLarge := bytes.Repeat(compressible, MaxBatchBytes/len(compressible)+1)
+	for _, batch := range [][]byte{compressible[:probeBytes-1], tooLarge, random, slices.Concat(compressible, random)} {
 		if pack(batch) != nil {
 			t.Errorf("%d bytes were packed", len(batch))
 		}

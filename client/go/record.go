@@ -16,15 +16,18 @@ import (
 const (
 	// MaxRecordBytes is the largest size of a record: value, key and headers together. Each header after the first
 	// MaxHeaders counts 8 bytes more than its name and value.
-	MaxRecordBytes = 1 << 20
-	// MaxBatchBytes is the largest size of a serialized batch.
+	MaxRecordBytes = 10 << 20
+	// MaxSmallRecordBytes is the same limit in clusters below format level 15, and so in releases before 0.10.0.
+	MaxSmallRecordBytes = 1 << 20
+	// MaxBatchBytes is the largest size of a serialized batch of several records. A larger record has a batch to itself.
 	MaxBatchBytes = 4 << 20
 	// MaxBatchRecords is the largest number of records in one batch.
 	MaxBatchRecords = 65_536
 	// MaxKeyBytes is the longest key of a record.
 	MaxKeyBytes = 64 << 10
-	// MaxHeaders is the largest number of headers of one record while a node runs a release before 0.9.0. After
-	// that, only MaxRecordBytes limits them.
+	// MaxRecordHeaders is the largest number of headers of one record.
+	MaxRecordHeaders = MaxHeaders + MaxSmallRecordBytes/headerOverheadBytes
+	// MaxHeaders is the largest number of headers of one record while a node runs a release before 0.9.0.
 	MaxHeaders = 64
 	// MaxHeaderBytes is the largest size of all headers of one record, names and values together, while a node runs
 	// a release before 0.9.0.
@@ -127,9 +130,7 @@ func within(what string, actual int, limit string, most int) *Error {
 }
 
 func (r *Record) check() *Error {
-	headers := 0
 	for _, header := range r.Headers {
-		headers += len(header.Name) + len(header.Value)
 		if !utf8.ValidString(header.Name) {
 			// A node could not read the batch, nor those of others that travel with it.
 			return newError(ErrInvalid, "the name of a header, %q, is not UTF-8", header.Name)
@@ -144,17 +145,32 @@ func (r *Record) check() *Error {
 	if err := within("a record key of", len(r.Key), "MAX_KEY_BYTES", MaxKeyBytes); err != nil {
 		return err
 	}
-	overhead := max(len(r.Headers)-MaxHeaders, 0) * headerOverheadBytes
-	return within("a record of", len(r.Value)+len(r.Key)+headers+overhead, "MAX_RECORD_BYTES", MaxRecordBytes)
+	if err := within("a header count of", len(r.Headers), "MAX_RECORD_HEADERS", MaxRecordHeaders); err != nil {
+		return err
+	}
+	return within("a record of", r.countedBytes(), "MAX_RECORD_BYTES", MaxRecordBytes)
 }
 
-// Reports whether nodes before release 0.9.0 refuse the record because of its headers.
-func (r *Record) hasLargeHeaders() bool {
+// The size that MaxRecordBytes limits.
+func (r *Record) countedBytes() int {
+	overhead := max(len(r.Headers)-MaxHeaders, 0) * headerOverheadBytes
+	return len(r.Value) + len(r.Key) + r.headerBytes() + overhead
+}
+
+func (r *Record) headerBytes() int {
 	size := 0
 	for _, header := range r.Headers {
 		size += len(header.Name) + len(header.Value)
 	}
-	return len(r.Headers) > MaxHeaders || size > MaxHeaderBytes
+	return size
+}
+
+// Reports whether nodes of release 0.9.0 accept the record's size.
+func (r *Record) isSmall() bool { return r.countedBytes() <= MaxSmallRecordBytes }
+
+// Reports whether nodes before release 0.9.0 accept the record's size and its headers.
+func (r *Record) isSmallWithSmallHeaders() bool {
+	return r.isSmall() && len(r.Headers) <= MaxHeaders && r.headerBytes() <= MaxHeaderBytes
 }
 
 // Encoded records. A batch is a serialized RecordBatch, which is a sequence of length-prefixed records. Two
@@ -191,7 +207,14 @@ func encodedSize(records []Record) (int, *Error) {
 		}
 		total += protowire.SizeTag(1) + protowire.SizeBytes(records[at].size())
 	}
-	return total, within("a batch of", total, "MAX_BATCH_BYTES", MaxBatchBytes)
+	if len(records) == 1 {
+		return total, nil
+	}
+	err := within("a batch of", total, "MAX_BATCH_BYTES", MaxBatchBytes)
+	if err != nil {
+		err.Message += "; only a single record may be larger"
+	}
+	return total, err
 }
 
 // Encodes records. Written by hand, because a log recognises a repeated batch by its bytes, and the general

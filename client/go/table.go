@@ -95,7 +95,7 @@ func (t *Table) Get(ctx context.Context, key string, consistency Consistency) (F
 	return only(t.GetMany(ctx, []string{key}, consistency))
 }
 
-// GetMany returns the rows of up to 1,000 keys. It fails with [ErrInvalid] if they are larger than 4 MiB together.
+// GetMany returns the rows of up to 1,000 keys. It fails with [ErrInvalid] if several are larger than 4 MiB together.
 //
 // If a partition of a topic can't be read, the call fails unless the others have all the keys.
 func (t *Table) GetMany(ctx context.Context, keys []string, consistency Consistency) (FoundMany, error) {

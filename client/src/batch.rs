@@ -10,22 +10,25 @@ use prost::{
     Message,
     encoding::{decode_varint, encode_varint, encoded_len_varint},
 };
-use quorate_packing::{MAX_PLAIN_BYTES, Packed, Packing, record_bytes};
+use quorate_packing::{MAX_LARGE_BATCH_BYTES, MAX_PLAIN_BYTES, Packed, Packing, record_bytes};
 use quorate_proto::v1 as wire;
 
 use crate::errors::{Error, Result};
 
 /// Largest size of a record in bytes: value, key and headers together. Each header after the first
 /// [`MAX_HEADERS`] counts 8 bytes more than its name and value.
-pub const MAX_RECORD_BYTES: usize = 1024 * 1024;
-/// Largest size of a serialized batch in bytes.
+pub const MAX_RECORD_BYTES: usize = 10 * 1024 * 1024;
+/// The same limit in clusters below format level 15, and so in releases before 0.10.0.
+pub const MAX_SMALL_RECORD_BYTES: usize = quorate_packing::MAX_SMALL_RECORD_BYTES;
+/// Largest size of a serialized batch of several records, in bytes. A larger record has a batch to itself.
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// Maximum number of records in one batch.
 pub const MAX_BATCH_RECORDS: usize = 65_536;
 /// Longest key of a record, in bytes.
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
-/// Maximum number of headers of one record while a node runs a release before 0.9.0. After that,
-/// only [`MAX_RECORD_BYTES`] limits them.
+/// Maximum number of headers of one record.
+pub const MAX_RECORD_HEADERS: usize = quorate_packing::MAX_RECORD_HEADERS;
+/// Maximum number of headers of one record while a node runs a release before 0.9.0.
 pub const MAX_HEADERS: usize = 64;
 /// Largest size of all headers of one record in bytes, names and values together, while a node runs
 /// a release before 0.9.0.
@@ -74,6 +77,13 @@ impl Record {
     pub fn with_header(mut self, name: impl Into<String>, value: impl Into<Bytes>) -> Self {
         self.headers.push((name.into(), value.into()));
         self
+    }
+
+    /// Returns its size, as [`MAX_RECORD_BYTES`] counts it.
+    #[must_use]
+    pub fn size_bytes(&self) -> usize {
+        let key = self.key.as_ref().map_or(0, Bytes::len);
+        record_bytes(self.value.len() + key + self.header_bytes(), self.headers.len())
     }
 
     fn check(&self) -> Result<()> {
@@ -176,6 +186,7 @@ impl From<&'static [u8]> for Record {
 
 fn check_sizes(value: usize, key: usize, headers: usize, header_bytes: usize) -> Result<()> {
     within("a record key of", key, "MAX_KEY_BYTES", MAX_KEY_BYTES)?;
+    within("a header count of", headers, "MAX_RECORD_HEADERS", MAX_RECORD_HEADERS)?;
     let size = record_bytes(value + key + header_bytes, headers);
     within("a record of", size, "MAX_RECORD_BYTES", MAX_RECORD_BYTES)
 }
@@ -238,12 +249,14 @@ impl Batch {
 
     /// For the Kafka gateway: notes that a producer sent these records compressed, in `bytes`. Nodes store
     /// `kafka_batches` in their place, which must unpack to exactly this batch. Both are ignored unless they are
-    /// smaller than the batch, and when a producer joins it with others.
+    /// smaller than the batch, and when a producer joins it with others. A batch over [`MAX_BATCH_BYTES`] keeps only
+    /// the size, because no reader unpacks that much.
     #[doc(hidden)]
     #[must_use]
     pub fn sent_as(mut self, bytes: usize, kafka_batches: Option<Bytes>) -> Self {
         if bytes < self.bytes.len() {
             let plain_bytes = self.bytes.len() as u32;
+            let kafka_batches = kafka_batches.filter(|_| self.bytes.len() <= MAX_PLAIN_BYTES);
             let packed = kafka_batches.map(|sent| Packed::new(Packing::Kafka, sent, plain_bytes));
             self.sent = Some(Box::new(Sent { bytes: bytes as u32, packed }));
         }
@@ -422,7 +435,15 @@ impl BatchBuilder {
     /// Begins a record of `length` bytes, which the caller then writes.
     fn begin(&mut self, length: usize) -> Result<()> {
         let more = 1 + encoded_len_varint(length as u64) + length;
-        within("a batch of", self.bytes.len() + more, "MAX_BATCH_BYTES", MAX_BATCH_BYTES)?;
+        let bytes = self.bytes.len() + more;
+        if self.is_empty() {
+            within("a batch of", bytes, "MAX_LARGE_BATCH_BYTES", MAX_LARGE_BATCH_BYTES)?;
+        } else {
+            within("a batch of", bytes, "MAX_BATCH_BYTES", MAX_BATCH_BYTES).map_err(|error| {
+                let message = format!("{}; only a single record may be larger", error.message());
+                error.with_message(message)
+            })?;
+        }
         let records = self.records as usize + 1;
         within("record number", records, "MAX_BATCH_RECORDS", MAX_BATCH_RECORDS)?;
         self.bytes.reserve(more);

@@ -95,8 +95,8 @@ fn limits_are_named() {
         ("sum", Record::new(big(MAX_RECORD_BYTES)).with_key("k"), Some("MAX_RECORD_BYTES")),
         ("largest key", Record::default().with_key(big(MAX_KEY_BYTES)), None),
         ("key", Record::default().with_key(big(MAX_KEY_BYTES + 1)), Some("MAX_KEY_BYTES")),
-        ("most headers", headers(MAX_HEADERS + 116_501, 0), None),
-        ("headers", headers(MAX_HEADERS + 116_502, 0), Some("MAX_RECORD_BYTES")),
+        ("most headers", headers(MAX_RECORD_HEADERS, 0), None),
+        ("headers", headers(MAX_RECORD_HEADERS + 1, 0), Some("MAX_RECORD_HEADERS")),
         ("header bytes", headers(2, MAX_RECORD_BYTES / 2), Some("MAX_RECORD_BYTES")),
     ];
     for (what, record, limit) in table {
@@ -110,10 +110,31 @@ fn limits_are_named() {
     }
     let many = std::iter::repeat_n("", MAX_BATCH_RECORDS + 1);
     assert_eq!(Batch::of(many).unwrap_err().limit().unwrap().0, "MAX_BATCH_RECORDS");
-    let mb = Record::new(big(MAX_RECORD_BYTES));
+    let mb = Record::new(big(MAX_BATCH_BYTES / 4));
     let error = Batch::of(std::iter::repeat_n(mb, 4)).unwrap_err();
     assert_eq!(error.limit().unwrap().0, "MAX_BATCH_BYTES");
     assert_eq!(Batch::of([] as [Record; 0]).unwrap_err().kind(), ErrorKind::Invalid);
+}
+
+#[test]
+fn only_a_single_record_may_exceed_the_limit_of_a_batch() {
+    let large = Record::new(vec![0; MAX_BATCH_BYTES]);
+    for records in [[large.clone(), "small".into()], ["small".into(), large.clone()]] {
+        assert_eq!(Batch::of(records).unwrap_err().limit().unwrap().0, "MAX_BATCH_BYTES");
+    }
+    let alone = Batch::of([large]).unwrap().sent_as(5, Some("small".into()));
+    assert_eq!((alone.sent_bytes(), alone.packed()), (Some(5), None));
+}
+
+#[test]
+fn the_largest_record_fits_a_batch_with_any_number_of_headers() {
+    for count in [0, MAX_HEADERS, MAX_RECORD_HEADERS] {
+        let headers = vec![("name".to_owned(), Bytes::from_static(&[0; 60])); count];
+        let mut record = Record { headers, ..Record::default() }.with_key("k");
+        record.value = vec![0; MAX_RECORD_BYTES - record.size_bytes()].into();
+        assert_eq!(record.size_bytes(), MAX_RECORD_BYTES);
+        Batch::of([record]).unwrap();
+    }
 }
 
 #[test]

@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     append::{AppendOptions, AppendPart},
-    batch::{Batch, BatchBuilder, Record, RecordDetails},
+    batch::{Batch, BatchBuilder, MAX_SMALL_RECORD_BYTES, Record, RecordDetails},
     client::Client,
     consistency::Consistency,
     cursors::Acknowledgement,
@@ -25,13 +25,26 @@ const MAX_ERROR_BYTES: usize = 1024;
 /// How long a dead-letter log in another group may delay the start of a worker.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Which limits the headers of a dead letter keep to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Headers {
-    /// Only the limit on a record's size.
-    Large,
-    /// Also those of releases before 0.9.0.
-    Small,
+/// Which limits a dead letter keeps to with its added headers.
+#[derive(Clone, Copy)]
+enum Limits {
+    /// Those of this release.
+    Current,
+    /// Also the size of a record before release 0.10.0.
+    SmallRecord,
+    /// Also the limits on headers before release 0.9.0.
+    SmallHeaders,
+}
+
+impl Limits {
+    /// A batch checks the current limits.
+    fn allow(self, record: &Record) -> bool {
+        match self {
+            Self::Current => true,
+            Self::SmallRecord => record.size_bytes() <= MAX_SMALL_RECORD_BYTES,
+            Self::SmallHeaders => Self::SmallRecord.allow(record) && !record.has_large_headers(),
+        }
+    }
 }
 
 /// The move of a record to a dead-letter log.
@@ -72,7 +85,7 @@ impl DeadLetter {
         claim: &Acknowledgement,
         batch: &ReadBatch,
         step: &str,
-        headers: Headers,
+        limits: Limits,
     ) -> Result<AppendPart> {
         let Self { offset, log, .. } = self;
         let mut batch = batch.clone();
@@ -85,12 +98,12 @@ impl DeadLetter {
         let producer = ProducerId(*hash.first_chunk().expect("a hash has 32 bytes"));
         Ok(AppendPart {
             log: log.clone(),
-            batch: self.batch(claim, read.record, details, headers)?,
+            batch: self.batch(claim, read.record, details, limits)?,
             options: AppendOptions { producer: Some((producer, 0)), ..AppendOptions::default() },
         })
     }
 
-    /// Sends the record with all its headers, or with fewer if the cluster's format level does not allow so many.
+    /// Sends the record with all its headers, or with fewer if the cluster's format level does not allow them.
     async fn send<F: Future<Output = Result<()>>>(
         &self,
         claim: &Acknowledgement,
@@ -98,21 +111,23 @@ impl DeadLetter {
         step: &str,
         append: impl Fn(AppendPart) -> F,
     ) -> Result<()> {
-        let whole = self.part(claim, batch, step, Headers::Large)?;
-        let refusal = match append(whole.clone()).await {
-            Err(error)
-                if matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Unsupported)
-                    && error.effect() == Effect::None =>
-            {
-                error
+        let mut sent = self.part(claim, batch, step, Limits::Current)?;
+        let mut outcome = append(sent.clone()).await;
+        for limits in [Limits::SmallRecord, Limits::SmallHeaders] {
+            let is_refused = outcome.as_ref().is_err_and(|error| {
+                matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Unsupported)
+                    && error.effect() == Effect::None
+            });
+            if !is_refused {
+                break;
             }
-            appended => return appended,
-        };
-        let reduced = self.part(claim, batch, step, Headers::Small)?;
-        if reduced.batch.bytes() == whole.batch.bytes() {
-            return Err(refusal);
+            let reduced = self.part(claim, batch, step, limits)?;
+            if reduced.batch != sent.batch {
+                sent = reduced;
+                outcome = append(sent.clone()).await;
+            }
         }
-        append(reduced).await
+        outcome
     }
 
     fn acknowledgement(&self, claim: &Acknowledgement) -> wire::Acknowledgement {
@@ -138,7 +153,7 @@ impl DeadLetter {
         from: &Acknowledgement,
         mut record: Record,
         mut details: RecordDetails,
-        headers: Headers,
+        limits: Limits,
     ) -> Result<Batch> {
         details.remove_headers(&mut record, &Self::HEADERS);
         // A dead letter must not expire, and only a table would accept that.
@@ -157,7 +172,7 @@ impl DeadLetter {
             record
                 .headers
                 .extend(added.map(|(name, value)| ((*name).to_owned(), value.clone().into())));
-            if headers == Headers::Small && count > 0 && record.has_large_headers() {
+            if count > 0 && !limits.allow(&record) {
                 return Err(Error::invalid(
                     "the headers may exceed the limits of earlier releases",
                 ));
@@ -343,14 +358,20 @@ mod tests {
             let batch = letter.batch(&from, record, RecordDetails::default(), limits).unwrap();
             Records::of(batch.bytes().clone()).next().unwrap().unwrap().headers
         };
-        let headers = |record| within(Headers::Large, record);
+        let headers = |record| within(Limits::Current, record);
         let again = headers(Record::new("x").with_header("dead-letter-log", "earlier"));
         let values: Vec<_> = again.iter().map(|(_, value)| value.as_ref()).collect();
         assert_eq!(values, ["l", "7", "c", "2", &"€".repeat(341)].map(str::as_bytes));
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES - 200])).len(), 4);
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES])).len(), 0);
+        for limits in [Limits::SmallRecord, Limits::SmallHeaders] {
+            assert_eq!(within(limits, Record::new(vec![0; MAX_SMALL_RECORD_BYTES - 200])).len(), 4);
+            assert_eq!(within(limits, Record::new(vec![0; MAX_SMALL_RECORD_BYTES])).len(), 0);
+        }
+        assert_eq!(headers(Record::new(vec![0; MAX_SMALL_RECORD_BYTES])).len(), 5);
         let many = (0..MAX_HEADERS).fold(Record::new("x"), |record, _| record.with_header("h", ""));
-        assert_eq!(within(Headers::Small, many.clone()).len(), MAX_HEADERS);
+        assert_eq!(within(Limits::SmallHeaders, many.clone()).len(), MAX_HEADERS);
+        assert_eq!(within(Limits::SmallRecord, many.clone()).len(), MAX_HEADERS + 5);
         assert_eq!(headers(many).len(), MAX_HEADERS + 5);
     }
 }

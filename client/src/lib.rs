@@ -90,7 +90,7 @@
 //! | `destination`, `sites` | the node of each attempt; the site that writes a log |
 //! | `replicas`, `hedge` | which replica a read goes to; second attempts for slow reads |
 //! | `transport`, `runtime` | the seams to the network, and to tasks and time |
-//! | `security` | which nodes the client trusts, and how it authenticates |
+//! | `security`, `token_file` | which nodes the client trusts, and how it authenticates |
 //! | `errors`, `position`, `bookmark`, `consistency` | types that many methods share |
 //! | `waiting`, `notice` | why a call is taking long; what an answer leaves out |
 //! | `batch` | encoding records and decoding them without copies |
@@ -162,6 +162,7 @@ mod stored;
 pub mod table;
 mod tailer;
 pub mod topic;
+mod token_file;
 mod transport;
 mod trunk;
 mod waiting;
@@ -181,7 +182,8 @@ pub use available::AvailableLogs;
 pub use backoff::Backoff;
 pub use batch::{
     Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_BYTES, MAX_HEADERS,
-    MAX_KEY_BYTES, MAX_RECORD_BYTES, Record, RecordDetails,
+    MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_RECORD_HEADERS, MAX_SMALL_RECORD_BYTES, Record,
+    RecordDetails,
 };
 pub use bookmark::{BadBookmark, Bookmark};
 pub use client::{Client, ClientBuilder};
@@ -218,7 +220,7 @@ pub use session::{BadSession, Session, SessionToken};
 pub use shared_tails::Renewal;
 pub use stored::{ReadBatch, ReadRecord, ReadRecords};
 pub use tailer::{OnTrimmed, Tail, TailEvent, Tailer};
-pub use transport::{Answers, Endpoint, GrpcTransport, Requests, Transport};
+pub use transport::{Answers, ConnectionPool, Endpoint, GrpcTransport, Requests, Transport};
 pub use waiting::Waiting;
 
 /// Programs spawn tasks that work with these, and lend them to what they call.

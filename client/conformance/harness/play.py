@@ -13,6 +13,7 @@ from .answers import differences, unexpected
 from .cluster import Cluster, CommandFailed
 from .events import Events
 from .faults import Faults, Plan
+from .filler import abbreviated
 from .history import History
 from .runner import Runner, Silent
 from .scenario import Call, Json, Scenario, Step
@@ -64,7 +65,7 @@ def play(cluster: Cluster, way: Way, scenario: Scenario) -> Outcome:
         return Outcome([*game.outcome.problems, str(error)])
     finally:
         game.end()
-    game.outcome.problems += game.history.check(lambda log: cluster.values(game.prefix + log))
+    game.outcome.problems += game.history.check(lambda log: list(map(abbreviated, cluster.values(game.prefix + log))))
     return game.outcome
 
 

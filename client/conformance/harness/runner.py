@@ -7,6 +7,7 @@ import os
 import subprocess
 import threading
 
+from .filler import abbreviated, expanded
 from .scenario import Json
 
 # The limit for an answer. It only catches programs that hang, because their own timeout is shorter.
@@ -39,7 +40,7 @@ class Runner:
         silent = threading.Timer(_TIMEOUT, self._process.kill)
         silent.start()
         try:
-            self._process.stdin.write(json.dumps(command) + "\n")
+            self._process.stdin.write(json.dumps(expanded(command)) + "\n")
             self._process.stdin.flush()
             line = self._process.stdout.readline()
         except BrokenPipeError:
@@ -50,7 +51,7 @@ class Runner:
             return {"killed": True}
         if not line:
             raise Silent(f"the runner has ended, or was silent for {_TIMEOUT:.0f} s, after {command}")
-        answer: Json = json.loads(line)
+        answer: Json = json.loads(abbreviated(line))
         return answer
 
     def close(self) -> None:

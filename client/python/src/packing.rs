@@ -75,7 +75,9 @@ impl Copied {
     /// Whether it is too much for a batch already. The batch then says so, and an endless iterator
     /// ends.
     fn is_too_much(&self) -> bool {
-        self.items.len() > MAX_BATCH_RECORDS || self.size > MAX_BATCH_BYTES
+        // A single record may be larger than a batch, so only the next one shows that it is too much.
+        let is_too_large = self.items.len() > 1 && self.size > MAX_BATCH_BYTES;
+        self.items.len() > MAX_BATCH_RECORDS || is_too_large
     }
 
     fn encode(self) -> quorate_client::Result<Batch> {

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock};
 
 use pyo3::{IntoPyObjectExt, prelude::*};
 use quorate_client::{
-    ReadBatch, TailEvent,
-    table::{Follow, FollowEvent, Scan},
+    MAX_SMALL_RECORD_BYTES, ReadBatch, TailEvent,
+    table::{Follow, FollowEvent, Row, Scan},
     topic::{TopicRead, TopicScan, TopicTail},
 };
 use tokio::{
@@ -23,7 +23,7 @@ use crate::{
     topic_results::InPartition,
 };
 
-/// Events that wait for Python. A row has at most 1 MiB.
+/// Events that wait for Python. At most one of them is a row of more than 1 MiB.
 const AHEAD: usize = 64;
 
 /// The same for batches, which are larger.
@@ -58,6 +58,9 @@ impl Stream {
             let mut scanner = scan.open().await?;
             let mut event = Some(FollowEvent::Header(scanner.header().clone()));
             while let Some(next) = event {
+                if let FollowEvent::Put(row) = &next {
+                    wait_if_large(&steps, row).await?;
+                }
                 send(&steps, next, None).await?;
                 event = scanner.next().await?.map(FollowEvent::Put);
             }
@@ -70,6 +73,9 @@ impl Stream {
             let mut follower = follow.open().await?;
             let mut event = FollowEvent::Header(follower.header().clone());
             loop {
+                if let FollowEvent::Put(row) = &event {
+                    wait_if_large(&steps, row).await?;
+                }
                 send(&steps, event, follower.next_offset()).await?;
                 event = follower.next().await?;
             }
@@ -109,6 +115,7 @@ impl Stream {
             let mut scanner = scan.open().await?;
             send(&steps, (), None).await?;
             while let Some(next) = scanner.next().await? {
+                wait_if_large(&steps, &next.row).await?;
                 send(&steps, InPartition(next.partition, next.row), None).await?;
             }
             Ok(())
@@ -136,6 +143,15 @@ impl Stream {
         self.task.get()?.abort();
         Ok(())
     }
+}
+
+/// Before a large row, waits until Python has taken all earlier events.
+async fn wait_if_large(steps: &mpsc::Sender<Step>, row: &Row) -> Result<(), Failure> {
+    let headers: usize = row.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if row.value.len() + headers <= MAX_SMALL_RECORD_BYTES {
+        return Ok(());
+    }
+    steps.reserve_many(steps.max_capacity()).await.map(drop).map_err(|_| Failure::Lost)
 }
 
 async fn send(

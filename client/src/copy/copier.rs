@@ -7,7 +7,7 @@ use prost::Message;
 use quorate_proto::{copy::v1::CopyResponse, v1::StoredBatch};
 use tokio::sync::mpsc;
 
-use super::{CopyRequest, MAX_REQUEST_BYTES, expiry, export::answer, schedules};
+use super::{CopyRequest, MAX_REQUEST_BYTES, expiry, export::answer, large, schedules};
 use crate::{
     call::Call,
     client::Client,
@@ -171,8 +171,15 @@ impl Copier {
         self.log_index
     }
 
+    async fn settle_oldest(&mut self) -> Result<()> {
+        let settled = self.receive_oldest().await;
+        // A refusal ends the stream, so it can arrive in place of the answer to an earlier request.
+        let unanswered = self.pending.iter().map(|(request, _)| request);
+        settled.map_err(|error| large::explain(error, unanswered))
+    }
+
     /// Gets the answer to the oldest request, on a new stream if necessary.
-    fn settle_oldest(&mut self) -> BoxFuture<'_, Result<()>> {
+    fn receive_oldest(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             if let Some(mut stream) = self.stream.take() {
                 let transport = &*self.client.shared.transport;

@@ -7,6 +7,7 @@ mod copier;
 mod copier_tests;
 mod expiry;
 mod export;
+mod large;
 mod links;
 mod schedules;
 
@@ -26,9 +27,8 @@ pub use quorate_proto::{
 };
 use quorate_proto::{copy::v1::SetArchiveReadsRequest, v1::StoredBatch};
 
-pub use self::{copier::Copier, export::Export};
+pub use self::{copier::Copier, export::Export, large::LargeRecord};
 use crate::{
-    batch::MAX_BATCH_BYTES,
     call::{Call, rpc},
     client::Client,
     errors::Result,
@@ -37,8 +37,9 @@ use crate::{
     stored::ReadBatch,
 };
 
-/// The largest [`CopyRequest`], encoded with plain batches. About 1 MiB is the fastest size.
-pub const MAX_REQUEST_BYTES: usize = MAX_BATCH_BYTES + 256 * 1024;
+/// The largest [`CopyRequest`], encoded with plain batches. About 1 MiB is the fastest size, and nodes before
+/// release 0.10.0 accept at most 4,352 KiB.
+pub const MAX_REQUEST_BYTES: usize = quorate_packing::MAX_LARGE_BATCH_BYTES + 256 * 1024;
 
 /// The highest format level whose fields this release passes on in a copy.
 pub const FORMAT_LEVEL: u32 = 15;

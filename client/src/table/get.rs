@@ -116,7 +116,7 @@ impl Table {
     ///
     /// # Errors
     /// The same as [`Self::get`], and [`Invalid`](crate::ErrorKind::Invalid) if there are no keys or
-    /// too many, or if the rows have more than 4 MiB.
+    /// too many, or if there are several rows with more than 4 MiB in all.
     pub async fn get_many(
         &self,
         keys: impl IntoIterator<Item: Into<Bytes>>,

@@ -22,7 +22,7 @@ use crate::{
     runtime,
 };
 
-/// Size of one queue: two of the largest messages.
+/// Size of one queue. A larger message takes all of it.
 const QUEUE_BYTES: usize = 8 * 1024 * 1024;
 
 /// Cost of a message in addition to its bytes.

@@ -1,6 +1,6 @@
 //! The largest batch that can be appended can also be read and followed.
 
-use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_RECORD_BYTES, ReadBatch, TailEvent};
+use quorate_client::{Batch, MAX_BATCH_BYTES, MAX_SMALL_RECORD_BYTES, ReadBatch, TailEvent};
 
 use crate::sdk::cluster::Cluster;
 
@@ -9,8 +9,8 @@ fn largest() -> Batch {
     // Bytes around a value in a batch of this size.
     const AROUND: usize = 8;
     let value = |bytes: usize| vec![7_u8; bytes];
-    let whole = MAX_RECORD_BYTES - AROUND;
-    let mut values = vec![value(whole); MAX_BATCH_BYTES / MAX_RECORD_BYTES - 1];
+    let whole = MAX_SMALL_RECORD_BYTES - AROUND;
+    let mut values = vec![value(whole); MAX_BATCH_BYTES / MAX_SMALL_RECORD_BYTES - 1];
     let rest = MAX_BATCH_BYTES - Batch::of(values.clone()).unwrap().bytes().len();
     values.push(value(rest - AROUND));
     let batch = Batch::of(values).unwrap();

@@ -53,10 +53,14 @@ export async function* serverEvents(transport: Transport, options: Stream): Asyn
       }
     } catch (thrown) {
       options.signal?.throwIfAborted();
-      if (!(thrown instanceof QuorateError && thrown.problem.retryable)) {
+      if (!(thrown instanceof QuorateError)) {
         throw thrown;
       }
-      error = transport.gateways.review(gateway, path, thrown);
+      error = await connection.checkRefusal(gateway, thrown, deadline);
+      if (!error.problem.retryable) {
+        throw error;
+      }
+      error = transport.gateways.review(gateway, path, error);
     } finally {
       connection.close();
     }
@@ -86,9 +90,13 @@ export async function* events(
     if (done) {
       return;
     }
-    const complete = (text + value).split("\n\n");
-    text = complete.pop() ?? "";
-    yield* complete.map(parse);
+    text += value;
+    // A large record is one line in hundreds of pieces. Searching all of them after each piece would take seconds.
+    if (value.includes("\n")) {
+      const complete = text.split("\n\n");
+      text = complete.pop() ?? "";
+      yield* complete.map(parse);
+    }
   }
 }
 

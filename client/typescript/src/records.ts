@@ -199,10 +199,18 @@ function encodeHeader(header: Header): object {
   return { name: header.name, ...value, ...encodeNull(header.value, header.nullValue) };
 }
 
+/** JSON takes six bytes for most control characters, so longer text with them could exceed the limit of a request. */
+const MAX_ESCAPED_CHARACTERS = 1 << 20;
+
+/** Whether it is long, and has such characters. Encoding would silently replace a lone surrogate, so that stays text. */
+function isShorterAsBytes(text: string): boolean {
+  return text.length > MAX_ESCAPED_CHARACTERS && /[^\t\n\r -\uffff]/.test(text) && !/\p{Surrogate}/u.test(text);
+}
+
 /** Text as the field `name`, or bytes as `name_base64`. */
 export function field(name: string, content: unknown, what = `the ${name}`): Record<string, string> {
   if (typeof content === "string") {
-    return { [name]: content };
+    return isShorterAsBytes(content) ? field(name, new TextEncoder().encode(content)) : { [name]: content };
   }
   if (!isBytes(content)) {
     throw invalid(`${what} must be a string or a Uint8Array, not ${typeName(content)}`);
@@ -239,5 +247,10 @@ export function decodeContents(record: WireRecord): Omit<LogRecord, "offset" | "
 
 /** The reverse of {@link field}. */
 export function content(text: string | undefined, base64: string | undefined): Content | undefined {
-  return base64 === undefined ? text : Uint8Array.from(atob(base64), (byte) => byte.charCodeAt(0));
+  if (base64 === undefined) {
+    return text;
+  }
+  const binary = atob(base64);
+  // `Uint8Array.from` would first collect all characters in a list.
+  return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
 }

@@ -21,6 +21,17 @@ export function calls(quorate: Quorate, url: string): void {
     await rejects(quorate.updateRetention("no-limits", { maxRecords: 1 }), "LOG_NOT_FOUND");
   });
 
+  it("appends the largest record as bytes, and as text that JSON would make six times as long", async () => {
+    await quorate.putLog("largest");
+    const bytes = new Uint8Array(10 << 20).fill(0xff);
+    const text = "\u0001".repeat(10 << 20);
+    await Promise.all([quorate.append("largest", { value: bytes }), quorate.append("largest", text)]);
+    const [first] = (await quorate.read("largest", { from: 0 })).records;
+    const [second] = (await quorate.read("largest", { from: 1 })).records;
+    assert.ok(first?.value instanceof Uint8Array && Buffer.from(bytes).equals(first.value));
+    assert.ok(second?.value === text);
+  });
+
   it("returns receipts from batched appends, and fences a producer", async () => {
     await quorate.putLog("fenced");
     const careful = new Quorate(url, { ack: "all", receipt: true });

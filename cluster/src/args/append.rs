@@ -125,7 +125,7 @@ pub struct AppendArgs {
     /// Fail if the log doesn't know this producer id, instead of starting from the first line
     #[arg(long, requires = "producer_id")]
     pub resume: bool,
-    /// Append only if the log ends at this offset; the whole input must fit in one batch (1MiB)
+    /// Append only if the log ends at this offset; the input must be one record, or at most 1MiB
     #[arg(long, value_name = "OFFSET", conflicts_with_all = ["producer_id", "rate"])]
     pub expected_offset: Option<u64>,
     /// For a table: write only the keys that have not changed from this offset on (see below)

@@ -147,9 +147,9 @@ fn bad_input_is_refused_without_effect() {
         let error = error(&cluster, line);
         assert_eq!((&error["kind"], &error["effect"]), (&json!("INVALID"), &json!("NONE")));
     }
-    let large = cluster.quorate_with(&words("put t k"), &vec![b'v'; (1 << 20) + 1]);
+    let large = cluster.quorate_with(&words("put t k"), &vec![b'v'; (10 << 20) + 1]);
     assert_eq!(large.status.code(), Some(1), "{large:?}");
-    assert!(text(&large.stderr).contains("1.00 MiB"), "{large:?}");
+    assert!(text(&large.stderr).contains("10.0 MiB"), "{large:?}");
     assert_eq!(cluster.quorate_with(&words("append t"), b"no key\n").status.code(), Some(1));
     for (line, code, message) in [
         ("put t --key-hex xyz v", 2, "not hexadecimal"),

@@ -94,7 +94,7 @@ fn an_interrupted_append_counts_what_is_in_the_log() {
 fn a_line_over_the_limit() {
     let cluster = Cluster::start();
     let file = cluster.path("input");
-    let long = "x".repeat((1 << 20) + 1);
+    let long = "x".repeat((10 << 20) + 1);
     std::fs::write(&file, format!("one\n{long}\nthree\n")).unwrap();
     let append = ["append", "l", file.to_str().unwrap(), "--create"];
     let message = cluster.fails(&append, 1);

@@ -17,8 +17,13 @@ use quorate_kit::input::{
 
 use super::{problem::Problem, shape, upload::Limit};
 
-/// The largest body in JSON, in which records take more space than in a batch.
-pub const MAX_BODY_BYTES: usize = 16 << 20;
+/// The largest body in JSON, in which records take more space than in a batch. The largest record fits as Base64, as
+/// hexadecimal, and as text whose escapes triple its size, as `\u00e9` does.
+pub const MAX_BODY_BYTES: usize = 32 << 20;
+const _: () = assert!(MAX_BODY_BYTES > 3 * MAX_RECORD_BYTES);
+
+/// The largest record as a line in UTF-16, which takes up to twice the space of UTF-8, with a byte order mark and `\r\n`.
+const MAX_TEXT_BYTES: usize = 2 * (MAX_RECORD_BYTES + 3);
 
 /// The limit for records or keys in JSON.
 pub const JSON_BODY: Limit =
@@ -109,12 +114,10 @@ impl Content {
     pub fn limit(&self) -> Limit {
         match self.kind {
             Kind::Raw => ONE_RECORD,
-            // UTF-16 takes up to twice the space of UTF-8. A line end takes less than what a batch
-            // adds to each record.
-            Kind::Text => Limit {
-                max_bytes: 2 * MAX_BATCH_BYTES,
-                exceeded: ("MAX_BATCH_BYTES", MAX_BATCH_BYTES),
-            },
+            // A line end takes less than what a batch adds to each record.
+            Kind::Text => {
+                Limit { max_bytes: MAX_TEXT_BYTES, exceeded: ("MAX_BATCH_BYTES", MAX_BATCH_BYTES) }
+            }
             Kind::Json { .. } | Kind::Documents { .. } => JSON_BODY,
         }
     }

@@ -114,18 +114,37 @@ fn what_is_wrong_is_named() {
 }
 
 #[test]
+fn the_largest_record_fits_a_body_in_every_form() {
+    let text = "x".repeat(MAX_RECORD_BYTES);
+    let utf16 = format!("\u{feff}{text}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    let base64 = format!(r#"{{"value_base64": "{}AA=="}}"#, "AAAA".repeat(MAX_RECORD_BYTES / 3));
+    let escaped = format!(r#""{}""#, r"\u00e9".repeat(MAX_RECORD_BYTES / 2));
+    for (kind, body) in [
+        ("text/plain", utf16),
+        ("application/json", base64.into_bytes()),
+        ("application/json", escaped.into_bytes()),
+        ("application/octet-stream", text.into_bytes()),
+    ] {
+        let headers = HeaderMap::from_iter([(header::CONTENT_TYPE, kind.parse().unwrap())]);
+        let content = Content::of(&headers).unwrap();
+        assert!(body.len() <= content.limit().max_bytes, "{kind}");
+        assert_eq!(content.record(body.into()).unwrap().record.size_bytes(), MAX_RECORD_BYTES);
+    }
+}
+
+#[test]
 fn limits_are_named() {
     let long = vec![b'x'; MAX_RECORD_BYTES + 1];
     let lines = [b"short\n", &long[..]].concat();
     let json = [b"[\"short\",\"", &long[..], b"\"]"].concat();
     for (kind, body, at) in [
-        ("text/plain", &lines, "line 2: a record of 1048577"),
-        ("application/json", &json, "record 2: a record of 1048577"),
-        ("application/octet-stream", &long, "a record of 1048577"),
+        ("text/plain", &lines, "line 2: a record of 10485761"),
+        ("application/json", &json, "record 2: a record of 10485761"),
+        ("application/octet-stream", &long, "a record of 10485761"),
     ] {
         let problem = batch(kind, body).unwrap_err().text();
         assert!(problem.contains(at), "{problem}");
-        assert!(problem.contains("\"limit\":{\"name\":\"MAX_RECORD_BYTES\",\"value\":1048576}"));
+        assert!(problem.contains("\"limit\":{\"name\":\"MAX_RECORD_BYTES\",\"value\":10485760}"));
         assert!(problem.contains("\"status\":413"), "{problem}");
     }
     let many = "x\n".repeat(quorate_client::MAX_BATCH_RECORDS + 1);

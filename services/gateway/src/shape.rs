@@ -4,14 +4,13 @@
 //! The check allocates nothing, and leaves the syntax to the decoder. The two agree on every valid beginning of a text,
 //! and the decoder stops at the first error.
 
-use quorate_client::MAX_RECORD_BYTES;
+use quorate_client::{MAX_RECORD_BYTES, MAX_RECORD_HEADERS};
 
 use super::problem::Problem;
 
 /// Elements of arrays and fields of objects that are decoded at once.
 const MAX_JSON_ENTRIES: usize = 200_000;
-const _: () =
-    assert!(MAX_JSON_ENTRIES > MAX_RECORD_BYTES / 7, "a record's headers count 8 bytes each");
+const _: () = assert!(MAX_JSON_ENTRIES > MAX_RECORD_HEADERS, "each header of a record is an entry");
 
 /// Far more than any name, key or cursor's state needs.
 const MAX_STRING_BYTES: usize = 64 << 10;

@@ -13,6 +13,8 @@ pub(crate) struct Refusal {
     pub message: String,
     /// The partition's Raft group has no majority, while other groups work.
     pub is_group_missing: bool,
+    /// The positions of a batch's invalid records. The message is about the first of them.
+    pub invalid_records: Box<[i32]>,
 }
 
 impl Refusal {
@@ -20,7 +22,7 @@ impl Refusal {
         let mut message = message.into();
         let fits = |end: &usize| message.is_char_boundary(*end);
         message.truncate((0..=MAX_MESSAGE_BYTES).rev().find(fits).unwrap_or(0));
-        Self { error, message, is_group_missing: false }
+        Self { error, message, is_group_missing: false, invalid_records: Box::default() }
     }
 
     /// For the field `error_code`.
@@ -35,6 +37,11 @@ impl Refusal {
 }
 
 /// The meaning for a topic. An effect that is not known to be none always becomes a timeout, which promises nothing.
+/// Whether a node has lower limits than the gateway, because of its release, its format level or its settings.
+fn is_too_large(error: &Error) -> bool {
+    matches!(error.limit(), Some(("record_bytes" | "batch_bytes" | "limits.max_request_mb", _)))
+}
+
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         use ErrorKind as Kind;
@@ -44,7 +51,10 @@ impl From<Error> for Refusal {
             _ if error.effect() != Effect::None => Kafka::RequestTimedOut,
             Kind::LogNotFound | Kind::LogRecreated => Kafka::UnknownTopicOrPartition,
             Kind::LogExists => Kafka::TopicAlreadyExists,
-            Kind::NotAllowed | Kind::NotAuthenticated => Kafka::TopicAuthorizationFailed,
+            Kind::NotAllowed => Kafka::TopicAuthorizationFailed,
+            // If the client's credentials are invalid, its connection ends before the answer. Otherwise the gateway's own
+            // were refused, or only one node refuses, and the client should keep trying.
+            Kind::NotAuthenticated => Kafka::RequestTimedOut,
             Kind::SequenceGap | Kind::SequenceReused => Kafka::OutOfOrderSequenceNumber,
             Kind::ProducerUnknown => Kafka::UnknownProducerId,
             Kind::ProducerFenced => Kafka::InvalidProducerEpoch,
@@ -57,6 +67,7 @@ impl From<Error> for Refusal {
             | Kind::ReadOnly => Kafka::PolicyViolation,
             Kind::StorageFull => Kafka::KafkaStorageError,
             Kind::Trimmed | Kind::OutOfRange => Kafka::OffsetOutOfRange,
+            Kind::Invalid | Kind::Unsupported if is_too_large(&error) => Kafka::MessageTooLarge,
             Kind::Invalid => Kafka::InvalidRequest,
             Kind::Unsupported => Kafka::UnsupportedForMessageFormat,
             _ if error.is_retryable() => Kafka::RequestTimedOut,

@@ -1,6 +1,9 @@
 //! Random cuts, packed with small limits and applied to a model of the target.
 
-use quorate_client::copy::{CopyRequest, LogState, MAX_REQUEST_BYTES, MirrorLogs};
+use quorate_client::{
+    MAX_BATCH_BYTES, MAX_RECORD_BYTES,
+    copy::{CopyRequest, LogState, MAX_REQUEST_BYTES, MirrorLogs},
+};
 use quorate_proto::v1::StoredBatch;
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
@@ -169,7 +172,8 @@ fn a_partial_source_log_stays_marked_and_a_rename_is_passed_on() {
 fn the_largest_batches_and_the_largest_keys_fit_into_requests() {
     let mut packer = Packer::new(Layout::new(1, 0), []);
     let mut changes = vec![state("big", &Log::default())];
-    changes.extend((0..3).map(|at| batch("big", at, quorate_client::MAX_BATCH_BYTES)));
+    let sizes = [MAX_BATCH_BYTES, MAX_RECORD_BYTES + (64 << 10), MAX_BATCH_BYTES];
+    changes.extend((0..).zip(sizes).map(|(at, bytes)| batch("big", at, bytes)));
     changes.extend((0..5000).map(|n| state(&format!("{{one}}{n}"), &Log::default())));
     let mut requests = packer.add(changes);
     assert_eq!(requests.len(), 3, "a large cut streams");

@@ -69,6 +69,7 @@ var kinds = map[*kerr.Error]string{
 	// Also for a lost partition, which Kafka's clients keep retrying.
 	kerr.NotLeaderForPartition: "UNAVAILABLE",
 	kerr.InvalidPartitions:     "INVALID",
+	kerr.MessageTooLarge:       "INVALID",
 }
 
 func connect(options ...kgo.Opt) *kgo.Client {
@@ -76,6 +77,8 @@ func connect(options ...kgo.Opt) *kgo.Client {
 	options = append(options, kgo.SeedBrokers(os.Getenv("KAFKA_BROKERS")),
 		kgo.MetadataMinAge(50*time.Millisecond), kgo.MetadataMaxAge(200*time.Millisecond),
 		kgo.FetchMaxWait(100*time.Millisecond))
+	// The gateway judges large records, not the client. They are compressed, so topics need no setting for them.
+	options = append(options, kgo.ProducerBatchMaxBytes(16<<20), kgo.ProducerBatchCompression(kgo.ZstdCompression()))
 	client, err := kgo.NewClient(options...)
 	if err != nil {
 		log.Fatal(err)

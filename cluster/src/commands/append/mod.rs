@@ -192,7 +192,7 @@ impl Run<'_> {
         let (batch, more) = read.map_err(|e| Stop::input(&e, &name).into_failure())?;
         if more {
             return Err(Failure::refused(format!("{name} is too large for --expected-offset")).advise(
-                "it appends one batch of at most 1MiB; split the input, and append the parts in turn",
+                "it appends one record, or one batch of at most 1MiB; split the input, and append the parts in turn",
             ));
         }
         let Some(batch) = batch else { return Err(Failure::refused(format!("{name} is empty"))) };

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, BatchBuilder, ClaimOptions, Client, Consistency,
-    CursorMode, CursorPlace, DeadLetter, ErrorKind, LogInfo, ReadRecord,
+    CursorMode, CursorPlace, DeadLetter, ErrorKind, LogInfo, MAX_SMALL_RECORD_BYTES, ReadRecord,
 };
 use quorate_kit::{
     exit::{Failure, interrupt},
@@ -25,7 +25,7 @@ use crate::args::RedriveArgs;
 
 const CURSOR: &str = "redrive";
 
-/// Consecutive dead letters are sent together up to this size. With the largest record, that still fits a batch.
+/// Consecutive dead letters are sent together up to this size. With one more small record, that still fits a batch.
 const STEP_BYTES: usize = 256 << 10;
 const STEP_RECORDS: u32 = 1000;
 
@@ -178,6 +178,7 @@ impl Redrive<'_> {
                     to.as_ref() != Ok(&step.to)
                         || interrupted_end == Some(read.offset)
                         || step.batch.len_bytes() > STEP_BYTES
+                        || read.record.size_bytes() > MAX_SMALL_RECORD_BYTES
                         || step.batch.record_count() == STEP_RECORDS
                 };
                 if let Some(step) = step.take_if(ends) {

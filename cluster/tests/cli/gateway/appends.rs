@@ -274,8 +274,8 @@ fn a_body_over_a_limit_is_refused_at_once() {
     // A client that sends everything before it looks for an answer gets one, too.
     let large = vec![b'x'; 20 << 20];
     let problem = gateway.post("l", "application/octet-stream", &large).with(413);
-    assert_eq!(problem["limit"], json!({"name": "MAX_RECORD_BYTES", "value": 1 << 20}));
-    let line = [b"short\n", &large[..(1 << 20) + 1]].concat();
+    assert_eq!(problem["limit"], json!({"name": "MAX_RECORD_BYTES", "value": 10 << 20}));
+    let line = [b"short\n", &large[..(10 << 20) + 1]].concat();
     assert!(
         gateway.post("l", TEXT, line).with(413)["detail"].as_str().unwrap().starts_with("line 2")
     );

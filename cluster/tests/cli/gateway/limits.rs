@@ -52,6 +52,8 @@ fn every_body_is_checked_before_it_is_decoded() {
         ("ARRAY", format!(r#"[{}""]"#, r#""","#.repeat(200_000))),
         ("MAP", format!(r#"{{{}"":0}}"#, r#""":0,"#.repeat(200_000))),
     ];
+    // A string of a record may be hexadecimal.
+    let in_a_record = format!(r#""{}""#, "n".repeat(2 * quorate_client::MAX_RECORD_BYTES + 1));
     let mut checked = 0;
     for (path, methods) in description["paths"].as_object().unwrap() {
         let path = path.replace("{name}", "l").replace("{cursor}", "c");
@@ -65,6 +67,10 @@ fn every_body_is_checked_before_it_is_decoded() {
             for template in templates(&description, &body["content"][JSON.1]["schema"]) {
                 let (mark, filling) =
                     fillings.iter().find(|(mark, _)| template.contains(mark)).unwrap();
+                let is_record = path.ends_with("/records")
+                    || path.ends_with("/scheduled")
+                    || template.contains(r#""records""#);
+                let filling = if is_record && *mark == "STRING" { &in_a_record } else { filling };
                 let body = template.replace(mark, filling);
                 let answer = gateway.send(&method, &path, &[JSON], body.as_bytes());
                 assert_eq!(answer.status, 413, "{method} {path} {template}");

@@ -63,6 +63,22 @@ fn await_cleanup(cluster: &Cluster, logs: &[&str]) {
 }
 
 #[test]
+fn a_transaction_publishes_the_largest_record_between_small_ones() {
+    let cluster = Cluster::of(1);
+    crate::large_records::await_level(&cluster);
+    let gateway = start(&cluster);
+    let mut producer = Producer::start(gateway.connect(), "large");
+    let largest = "v".repeat(quorate_client::MAX_RECORD_BYTES);
+    producer.add(&BOTH).unwrap();
+    producer.produce("out", &["a", &largest, "b"]).unwrap();
+    producer.produce("out/1", &[&largest[..2 << 20]]).unwrap();
+    producer.commit().unwrap();
+    await_cleanup(&cluster, &BOTH);
+    assert!(values(&cluster, "out") == format!("a {largest} b"));
+    assert!(values(&cluster, "out/1") == largest[..2 << 20]);
+}
+
+#[test]
 fn readers_see_all_of_a_committed_transaction_and_nothing_of_an_aborted_one() {
     let cluster = Cluster::of(1);
     let gateway = start(&cluster);

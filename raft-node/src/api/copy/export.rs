@@ -269,6 +269,7 @@ impl Export {
             heir: layout.heir(),
             node_id: context.node_id,
             term,
+            format_level: view.level().0,
             term_at_index: view.term_at(LogIndex(open.log_index))?.map(|t| t.0),
             salvaged: salvaged.and_then(|groups| groups.get(&group)).cloned(),
         })

@@ -13,6 +13,7 @@
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
 //! | `group` | one group that is restored in place |
 //! | `topics` | the partitions that are taken, and those that will be missing |
+//! | `defaults` | the defaults for topics |
 //! | `schedules` | their new names, and the scheduled records that are overdue |
 //! | `transactions` | the Kafka transactions that may be torn |
 //! | `principals` | the principals and tokens, if they are asked for |
@@ -25,12 +26,14 @@ mod args;
 mod choice;
 mod commands;
 mod damage;
+mod defaults;
 mod expiry;
 mod fit;
 mod group;
 mod history;
 mod json;
 mod label;
+mod large;
 mod names;
 mod packer;
 mod parts;
@@ -199,6 +202,9 @@ impl Run<'_> {
     ) -> Result<(), Failure> {
         self.is_unfinished = false;
         let read_commands = reads::resume(plan, target, self.output).await;
+        if let Some(restored) = &plan.defaults {
+            defaults::write(&target.client, restored, self.output).await;
+        }
         let mut done = show::Done::new(plan, copied, read_commands);
         if let Some(exposure) = exposure {
             done.doubtful_transactions = exposure.doubtful(&target.client, self.output).await;

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, ops::Range};
 
 use quorate_archive::Archive;
-use quorate_client::LogInfo;
+use quorate_client::{LogInfo, topic::Defaults};
 use quorate_kit::{exit::Failure, options::Global, shell};
 use quorate_proto::{
     admin::v1::Principal,
@@ -14,9 +14,9 @@ use quorate_proto::{
 use super::{
     RestoreArgs,
     archived::Archived,
-    fit, group,
+    defaults, fit, group,
     label::{self, Label},
-    names,
+    large, names,
     parts::{Kind, Part},
     schedules,
     survivors::Survivors,
@@ -41,6 +41,8 @@ pub(super) struct Plan {
     pub logs: Vec<Log>,
     /// To be printed as commands.
     pub principals: Vec<Principal>,
+    /// The defaults for topics, if they are restored.
+    pub defaults: Option<Defaults>,
     pub notes: Vec<String>,
     /// The topics that will lack partitions.
     pub incomplete: Vec<Incomplete>,
@@ -213,6 +215,7 @@ impl Plan {
 
         let mut logs: Vec<Log> = logs.into_values().collect();
         names::assign(&mut logs, args.prefix(), target.layout.groups(), &mut notes)?;
+        let defaults = defaults::plan(&logs, args, target, &mut notes);
         fit::skip_gateway_logs(&mut logs, args, target, &label, &mut notes);
         fit::check_links(&logs, target)?;
         target.check_partitions(&logs, args).await?;
@@ -248,6 +251,7 @@ impl Plan {
         let mut principals = Vec::new();
         if let Some(archived) = &archived {
             logs.iter_mut().for_each(|log| archived.settle_parts(log));
+            large::check(&logs, archived, target).await?;
             // Logs that return to their own, living cluster find its current principals there.
             let replaces_all =
                 args.selects("*") && args.prefix().is_empty() && args.group.is_none();
@@ -295,6 +299,7 @@ impl Plan {
             survivors,
             logs,
             principals,
+            defaults,
             notes,
             incomplete,
             overdue_scheduled,

@@ -25,6 +25,8 @@ pub(super) struct Target {
     pub client: Client,
     pub cluster_id: Vec<u8>,
     pub layout: Layout,
+    /// The lowest of the groups that are written to. 0 before release 0.10.0.
+    pub format_level: u32,
     /// At least those whose names the restore may want.
     pub logs: BTreeMap<String, LogInfo>,
     /// The links that the caller may see, once for each group.
@@ -59,6 +61,7 @@ impl Target {
             try_join_all(needed.iter().map(|group| open(&client, *group, example))).await?;
         let first = opened.first().expect("every pattern can match in some group");
 
+        let format_level = opened.iter().map(|group| group.format_level).min().unwrap_or(0);
         let emptied = needed.iter().zip(&opened).find(|(group, _)| args.group == Some(**group));
         let emptied_in_term = emptied.map(|(_, opened)| opened.term);
 
@@ -97,6 +100,7 @@ impl Target {
             client,
             cluster_id: first.cluster_id.to_vec(),
             layout,
+            format_level,
             logs,
             links,
             emptied_in_term,

@@ -9,6 +9,9 @@ const MAX_INDENT = 16;
 /** More than a line has space for, and the characters that it shows before a match. */
 const LINE = { characters: 300, bytes: 48, lead: 16 };
 
+/** A longer document is shown as stored: millions of escapes in one string overflow the stack of `JSON_TOKEN`. */
+const MAX_FORMATTED_CHARACTERS = 1 << 20;
+
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"(?:\s*:)?|\{\s*\}|\[\s*\]|[{}[\],]|[^\s{}[\],]+/g;
 
 function isJsonDocument(text) {
@@ -81,7 +84,7 @@ export function bytesView(text, base64, asJson = false) {
   }
   if (!text) return h('span', { class: 'tag plain' }, 'empty');
   const stored = () => expandable(limits => drawPieces([[text]], limits));
-  if (!asJson || !isJsonDocument(text)) return stored();
+  if (!asJson || text.length > MAX_FORMATTED_CHARACTERS || !isJsonDocument(text)) return stored();
   const formatted = () => expandable(limits => drawPieces(indented(text), limits));
   const content = h('div', null, formatted());
   const choose = event => fill(content, event.target.checked ? formatted() : stored());
@@ -90,7 +93,7 @@ export function bytesView(text, base64, asJson = false) {
 
 /** The beginning of a key or value. If it contains `sought`, that is marked, and the line begins shortly before it. */
 export function lineView(text, base64, sought) {
-  if (base64 != null) return [h('span', { class: 'tag plain' }, 'binary'), ' ', hex(atob(base64), LINE.bytes)];
+  if (base64 != null) return [h('span', { class: 'tag plain' }, 'binary'), ' ', hex(atob(base64.slice(0, 4 * LINE.bytes)), LINE.bytes)];
   if (!text) return h('span', { class: 'tag plain' }, 'empty');
   const part = (from, length) => visible(text.slice(from, from + Math.min(length, LINE.characters)).toWellFormed());
   const found = sought?.exec(text);
@@ -115,8 +118,11 @@ export function keyBytes(text) {
 }
 
 /** The bytes of a key or value in an answer. */
-export const bytesOf = (text, base64) =>
-  (base64 == null ? new TextEncoder().encode(text) : Uint8Array.from(atob(base64), byte => byte.charCodeAt(0)));
+export function bytesOf(text, base64) {
+  if (base64 == null) return new TextEncoder().encode(text);
+  const binary = atob(base64);
+  return new Uint8Array(binary.length).map((_, at) => binary.charCodeAt(at));
+}
 
 export function hasKey(record, bytes) {
   if ((record.key ?? record.key_base64) == null) return false;

@@ -8,7 +8,7 @@ use quorate_packing::{
     kafka::{self, CONTROL, Form, Header, Records, UNCOMPRESSED},
 };
 
-use super::{BatchWriter, Rules, Time, split::Splitter, stored_records};
+use super::{BatchWriter, Rules, Time, invalid::InvalidRecords, split::Splitter, stored_records};
 use crate::refusal::Refusal;
 
 fn invalid(message: impl Into<String>) -> Refusal {
@@ -51,15 +51,21 @@ fn convert(
     let count = (header.records as usize).min(kafka_bytes);
     let mut splitter = Splitter::new(count, kafka_bytes, !rules.log_append_time);
     let checks = rules.checks_for(header);
+    let mut invalid_records = InvalidRecords::default();
     let mut number = 0;
-    while let Some(record) = records.read()? {
+    while !invalid_records.is_complete()
+        && let Some(record) = records.read()?
+    {
         let pushed = checks
             .check(number, &record)
             .and_then(|()| splitter.push(&record).map_err(|error| over_limit(number, &error)));
         if let Err(refusal) = pushed {
-            return Ok(Err(refusal));
+            invalid_records.add(number, refusal);
         }
         number += 1;
+    }
+    if let Some(refusal) = invalid_records.into_refusal() {
+        return Ok(Err(refusal));
     }
     let mut pieces = splitter.finish();
     let is_whole = pieces.len() == 1 && kafka_bytes <= MAX_BATCH_BYTES;
@@ -70,7 +76,13 @@ fn convert(
     }
     let codec = rules.stored_codec(header);
     if codec != UNCOMPRESSED {
-        return Ok(pieces.into_iter().map(|piece| compressed(piece, codec)).collect());
+        let plain_bytes = plain_bytes(&pieces);
+        let stored = |piece: Batch| match piece.bytes().len() > MAX_BATCH_BYTES {
+            // No reader unpacks that much.
+            true => Ok(with_share(piece, batch.len(), plain_bytes)),
+            false => compressed(piece, codec),
+        };
+        return Ok(pieces.into_iter().map(stored).collect());
     }
     if header.codec() == UNCOMPRESSED || rules.codec == Some(UNCOMPRESSED) {
         return Ok(Ok(pieces));
@@ -96,12 +108,18 @@ fn compressed(piece: Batch, codec: u16) -> Result<Batch, Refusal> {
 
 /// Lets retention count the pieces together as `sent_bytes`.
 fn with_sent_size(pieces: Vec<Batch>, sent_bytes: usize) -> Vec<Batch> {
-    let plain_bytes: u64 = pieces.iter().map(|piece| piece.bytes().len() as u64).sum();
-    let with_share = |piece: Batch| {
-        let share = (sent_bytes as u64 * piece.bytes().len() as u64).div_ceil(plain_bytes);
-        piece.sent_as(share as usize, None)
-    };
-    pieces.into_iter().map(with_share).collect()
+    let plain_bytes = plain_bytes(&pieces);
+    pieces.into_iter().map(|piece| with_share(piece, sent_bytes, plain_bytes)).collect()
+}
+
+fn plain_bytes(pieces: &[Batch]) -> u64 {
+    pieces.iter().map(|piece| piece.bytes().len() as u64).sum()
+}
+
+/// Gives a piece its part of `sent_bytes`, which is the size of all pieces with `plain_bytes` as they were sent.
+fn with_share(piece: Batch, sent_bytes: usize, plain_bytes: u64) -> Batch {
+    let share = (sent_bytes as u64 * piece.bytes().len() as u64).div_ceil(plain_bytes);
+    piece.sent_as(share as usize, None)
 }
 
 fn check(header: &Header) -> Result<(), Refusal> {
@@ -136,7 +154,9 @@ impl From<UnpackError> for Refusal {
 
 fn over_limit(number: usize, error: &Error) -> Refusal {
     let code = match error.limit() {
-        Some(("MAX_RECORD_BYTES" | "MAX_BATCH_BYTES", _)) => ResponseError::MessageTooLarge,
+        Some(("MAX_RECORD_BYTES" | "MAX_BATCH_BYTES" | "MAX_LARGE_BATCH_BYTES", _)) => {
+            ResponseError::MessageTooLarge
+        }
         _ => ResponseError::InvalidRecord,
     };
     Refusal::new(code, format!("record {number}: {}", error.message()))

@@ -1,5 +1,5 @@
 //! Dividing the records of a Kafka batch into *pieces*, each of which a log accepts as one batch. Nearly all batches
-//! have one piece.
+//! have one piece. A record that exceeds the limit of a batch is a piece of its own.
 //!
 //! A log recognises a retry piece by piece, so **all gateways of all releases must divide a batch at the same
 //! records**, whatever the topic's settings are. Each piece is as long as it can be with the records' own timestamps.

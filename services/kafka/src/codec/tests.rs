@@ -247,7 +247,7 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
     use ResponseError::*;
     let one = |record: Record| plain(&[record]);
     let key = |length| one(Record { key: Some(vec![0; length]), ..Record::default() });
-    let headers = vec![(String::new(), None); MAX_RECORD_BYTES / 4];
+    let headers = vec![(String::new(), None); quorate_client::MAX_RECORD_HEADERS + 1];
     let valid = one(value(b"a".to_vec()));
     let changed = |at: usize, byte: u8| {
         let mut batch = valid.clone();
@@ -279,7 +279,7 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
         (at(i64::MAX), Rules { max_after_ms: 1000, ..any }, InvalidTimestamp, "after.max.ms"),
         (compressed(&key(11), 1), small, InvalidRecord, "max.decompressed.message.bytes"),
         (key(65_537), any, InvalidRecord, "MAX_KEY_BYTES"),
-        (one(Record { headers, ..Record::default() }), any, InvalidRecord, "MAX_RECORD_BYTES"),
+        (one(Record { headers, ..Record::default() }), any, InvalidRecord, "MAX_RECORD_HEADERS"),
         (valid.clone(), compacted, InvalidRecord, "with a key"),
         (key(4097), table, InvalidRecord, "MAX_TABLE_KEY_BYTES"),
     ];
@@ -292,6 +292,27 @@ fn refusals_have_kafkas_codes_and_name_the_limit() {
     let bounded = Rules { max_before_ms: 0, max_after_ms: 0, ..any };
     assert!(decoded(&at(-1), bounded).is_ok(), "a record needs no timestamp");
     assert!(decoded(&valid, Rules { log_append_time: true, ..bounded }).is_ok());
+}
+
+#[test]
+fn a_refusal_lists_the_invalid_records() {
+    let keyed = |length| Record { key: Some(vec![0; length]), ..Record::default() };
+    let compacted = Rules { compacted: true, ..Rules::default() };
+    let mixed = plain(&[keyed(1), Record::default(), keyed(1), keyed(65_537), keyed(1)]);
+    for batch in [compressed(&mixed, 1), mixed] {
+        let refusal = decoded(&batch, compacted).unwrap_err();
+        assert_eq!(*refusal.invalid_records, [1, 3]);
+        assert!(refusal.message.starts_with("record 1: "), "{refusal:?}");
+    }
+
+    let keyless: Vec<_> = (0..=super::invalid::MAX_LISTED).map(|_| Record::default()).collect();
+    let refusal = decoded(&plain(&keyless), compacted).unwrap_err();
+    assert_eq!(refusal.invalid_records.len(), super::invalid::MAX_LISTED);
+
+    let too_large = plain(&[keyed(1), value(vec![0; MAX_RECORD_BYTES + 1])]);
+    let refusal = decoded(&too_large, Rules::default()).unwrap_err();
+    assert_eq!(refusal.error, ResponseError::MessageTooLarge);
+    assert!(refusal.invalid_records.is_empty(), "clients divide such a batch");
 }
 
 #[test]
@@ -395,6 +416,18 @@ fn a_batch_is_split_at_the_same_records_whatever_the_settings() {
         assert_eq!(&pieces[0].packed().unwrap().unpack().unwrap(), pieces[0].bytes());
         assert!(pieces.iter().flat_map(|piece| stored(piece.bytes())).eq(records));
     }
+}
+
+#[test]
+fn a_large_record_is_a_plain_piece_of_its_own_that_counts_as_it_was_sent() {
+    let sizes = [5000, 2 << 20, MAX_RECORD_BYTES, 5000];
+    let records = sizes.map(|bytes| value(vec![0; bytes]));
+    let sent = compressed(&plain(&records), 6);
+    let pieces = decode(&sent, Rules::default(), &mut vec![0; 2 * MAX_RECORD_BYTES]).unwrap();
+    let forms = pieces.iter().map(|piece| (piece.record_count(), piece.packed().is_some()));
+    assert_eq!(forms.collect::<Vec<_>>(), [(2, true), (1, false), (1, true)]);
+    assert!(pieces[1].sent_bytes().unwrap() as usize <= sent.len());
+    assert!(pieces.iter().flat_map(|piece| stored(piece.bytes())).eq(records));
 }
 
 #[test]

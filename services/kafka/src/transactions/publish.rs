@@ -115,7 +115,8 @@ pub async fn records(
     // A piece exists twice while it is joined.
     let piece =
         usize::try_from(row.staged_bytes).ok().filter(|bytes| (1..PIECE_BYTES).contains(bytes));
-    let _memory = memory.take(2 * piece.unwrap_or(PIECE_BYTES)).await;
+    let usual_bytes = 2 * piece.unwrap_or(PIECE_BYTES);
+    let mut share = memory.take(usual_bytes).await;
     let read = entry.table.client.read(&log).from_offset(from).to_offset(row.staged_to);
     let read = read.consistency(Consistency::linearizable()).keep_kafka_batches();
     let mut reader = read.open().await.map_err(unreadable)?;
@@ -134,6 +135,8 @@ pub async fn records(
         };
         // Batches share the buffers in which they have arrived, so those that are skipped take memory too.
         piece_bytes += batch.plain_len();
+        // A large record has arrived already, so it is counted without waiting.
+        share.set(usual_bytes.max(2 * piece_bytes));
         if let Some(lane) = lanes.get_mut(&producer) {
             // Kafka's sequences have 31 bits, and wrap around.
             let end = (sequence + u64::from(batch.count())) as i32 & i32::MAX;

@@ -286,12 +286,15 @@ impl<'a> Batches<'a> {
             if self.late && !full && records > 0 && self.splitter.following()?.is_none() {
                 return Ok(());
             }
-            self.push()?;
+            if !self.push()? {
+                return Ok(());
+            }
         }
     }
 
-    /// Moves the piece that was peeked at into the builder.
-    fn push(&mut self) -> Result<(), InputError> {
+    /// Moves the piece that was peeked at into the builder. Returns `false` if the log's limit on a
+    /// batch leaves it to the next one, which happens only next to a record of several MiB.
+    fn push(&mut self) -> Result<bool, InputError> {
         let (location, framing) = (self.splitter.location(), self.splitter.framing());
         let invalid = |why| {
             let counted = || format!("{} {}", framing.unit(), location.line);
@@ -306,11 +309,17 @@ impl<'a> Batches<'a> {
         record.record.headers.extend_from_slice(&self.headers);
         self.notices.check(location.line, piece, &record);
         let keyed = record.record.key.is_some();
-        record.push_to(&mut self.builder).map_err(|e| invalid(e.message().to_owned()))?;
+        match record.push_to(&mut self.builder) {
+            Ok(()) => {}
+            Err(error) if matches!(error.limit(), Some(("MAX_BATCH_BYTES", _))) => {
+                return Ok(false);
+            }
+            Err(error) => return Err(invalid(error.message().to_owned())),
+        }
         self.records += 1;
         self.keyed += u64::from(keyed);
         self.splitter.advance();
-        Ok(())
+        Ok(true)
     }
 
     fn refuse_unmarked_utf16(&mut self) -> Result<(), InputError> {

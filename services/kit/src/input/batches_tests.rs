@@ -82,6 +82,18 @@ fn a_record_over_the_limit() {
 }
 
 #[test]
+fn the_largest_record_is_alone_in_its_batch_even_if_batches_end_late() {
+    let input = format!("a\n{}\nb\n", "y".repeat(quorate_client::MAX_RECORD_BYTES));
+    for is_late in [false, true] {
+        let mut source = lines(input.as_bytes(), &rule(1 << 20, 8));
+        if is_late {
+            source.end_late();
+        }
+        assert_eq!(all(source).iter().map(|batch| batch.records).collect::<Vec<_>>(), [1, 1, 1]);
+    }
+}
+
+#[test]
 fn records_with_keys_are_counted() {
     let form = Form::new(Framing::Lines, Some(b"="), None);
     let splitter = split(&b"a=1\nb\nc=\n=d\n"[..], Framing::Lines);

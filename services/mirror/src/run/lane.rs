@@ -24,6 +24,9 @@ const CUTS_IN_FLIGHT: usize = 4;
 /// How often a lane repeats that the source has lost records.
 const REPORT_DAMAGE_EVERY: Duration = Duration::from_secs(5);
 
+/// How long a run goes on after its target has proved too old for one lane. Then the next run tries again.
+const RETRY_OUTDATED_AFTER: Duration = Duration::from_secs(10);
+
 struct Lane<'a> {
     run: &'a Run<'a>,
     group: u32,
@@ -40,7 +43,27 @@ struct Lane<'a> {
 }
 
 impl Run<'_> {
+    /// Copies one group. If the target needs an upgrade for it, the nodes learn why, and the other lanes continue.
     pub(super) async fn lane(
+        &self,
+        group: u32,
+        known: Vec<KnownLog>,
+        growth: Option<Growth>,
+    ) -> Result<Infallible> {
+        let Err(error) = self.copy_group(group, known, growth).await;
+        if let Error::Client(refusal) = &error
+            && refusal.kind() == ErrorKind::Unsupported
+        {
+            self.progress.send_modify(|progress| {
+                progress.outdated_target.get_or_insert_with(|| refusal.message().to_owned());
+                progress.lanes[group as usize].behind_records = None;
+            });
+            sleep(RETRY_OUTDATED_AFTER).await;
+        }
+        Err(error)
+    }
+
+    async fn copy_group(
         &self,
         group: u32,
         known: Vec<KnownLog>,

@@ -77,6 +77,8 @@ struct Progress {
     max_loss_ms: u64,
     /// When the last call was made in which a node of the target knew of no later run.
     target_answered: Option<Instant>,
+    /// What the target can't take before it is upgraded.
+    outdated_target: Option<String>,
     /// As in `ProveResponse`.
     source_token_expires_ms: u64,
     target_token_expires_ms: u64,
@@ -191,6 +193,7 @@ impl<'a> Run<'a> {
             groups: runs.values().copied().collect(),
             max_loss_ms: target.rows[0].max_loss_ms,
             target_answered: None,
+            outdated_target: None,
             source_token_expires_ms: 0,
             target_token_expires_ms: 0,
         });
@@ -265,6 +268,9 @@ impl<'a> Run<'a> {
 
     /// Why not everything is being copied.
     fn problem(&self, progress: &Progress) -> Option<Problem> {
+        if let Some(refusal) = &progress.outdated_target {
+            return Some(Problem::of_outdated_copy(refusal));
+        }
         let of_source = progress.problem().map(|(_, problem)| problem);
         if !self.refused.is_empty() {
             return Some(Problem::of_permission(&self.refused, of_source));

@@ -44,6 +44,11 @@ impl Problem {
         }
     }
 
+    pub fn of_outdated_copy(refusal: &str) -> Self {
+        let text = format!("the mirror is too old for its source: {refusal}");
+        Self { cause: RunnerCause::Other, groups: Vec::new(), text }
+    }
+
     pub fn interrupted_switch() -> Self {
         let text = "a switch was interrupted after it sealed the source, so logs have no writing \
                     site: repeat `quorate mirror switch` at this site";

@@ -49,7 +49,7 @@ class Gets:
         bookmark: str | None = None,
         on_unmet: OnUnmet = "wait",
     ) -> FoundMany:
-        """Returns the rows of up to 1000 keys, from one state of each partition. They may have 4 MiB in all."""
+        """Returns the rows of up to 1000 keys, from one state of each partition. Several may have 4 MiB in all."""
         if isinstance(keys, (str, bytes)):
             raise TypeError("get_many takes a list of keys; for one key, use get")
         found = wait(self._source.get(list(keys), (level, at_least, bookmark, on_unmet)))

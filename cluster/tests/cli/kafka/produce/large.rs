@@ -1,5 +1,6 @@
-//! Records with many headers, and batches that are too large for one append.
+//! Large records, records with many headers, and batches that are too large for one append.
 
+use quorate_client::MAX_RECORD_BYTES;
 use quorate_packing::kafka::{Header, sample};
 
 use super::*;
@@ -20,7 +21,7 @@ fn compressed(numbered: Numbered, values: &[&[u8]]) -> ProduceRequest {
 }
 
 #[test]
-fn only_the_size_of_a_record_limits_its_headers() {
+fn a_record_can_have_thousands_of_headers() {
     let (cluster, mirror) = crate::sites::Site::pair();
     let gateway = Gateway::start(&cluster, &[]);
     let mut client = gateway.connect();
@@ -60,8 +61,71 @@ fn only_the_size_of_a_record_limits_its_headers() {
         let fetched = fetch::fetch(&mut client, &fetch::request(name, &[0], 1 << 20));
         assert!(fetch::records(&fetched[0])[0].headers == sent[0].headers, "{name}");
     }
-    let too_many = request_of("plain", &with_headers(80_000));
-    assert_eq!(outcome(client.call(9, &too_many)), Err(MessageTooLarge));
+    let too_many = request_of("plain", &with_headers(120_000));
+    assert_eq!(outcome(client.call(9, &too_many)), Err(MessageTooLarge), "by max.message.bytes");
+}
+
+/// The values from an offset on, for a consumer that asks for much less than one of them.
+fn first_fetch(client: &mut Connection, name: &str, offset: i64) -> Vec<Bytes> {
+    let request = fetch::request(name, &[offset], 1000).with_max_bytes(1000);
+    let records = fetch::records(&fetch::fetch(client, &request)[0]);
+    records.into_iter().map(|record| record.value.unwrap()).collect()
+}
+
+#[test]
+fn max_message_bytes_judges_a_large_record_as_it_was_sent() {
+    let cluster = Cluster::of(1);
+    crate::large_records::await_level(&cluster);
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut client = gateway.connect();
+    client.create_topic("t", 1, &[]);
+    let largest = "v".repeat(MAX_RECORD_BYTES);
+    let two_mib = &largest[..2 << 20];
+    assert_eq!(client.append("t", NO_ID, &[two_mib]), Err(MessageTooLarge));
+
+    let id = client.new_producer();
+    let batch = compressed((id, 0, 0), &[two_mib.as_bytes(), largest.as_bytes(), b"last"]);
+    for _ in 0..2 {
+        assert_eq!(outcome(client.call(9, &batch)), Ok(0));
+    }
+    assert_eq!(cluster.next_offset("t"), 3);
+    assert!(first_fetch(&mut client, "t", 1) == [largest.as_bytes()]);
+    assert!(cluster.ok(&["read", "t"]) == format!("{two_mib}\n{largest}\nlast\n"));
+}
+
+#[test]
+fn a_compacted_topic_keeps_the_largest_record() {
+    let cluster = Cluster::of(1);
+    crate::large_records::await_level(&cluster);
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut client = gateway.connect();
+    let settings = [("cleanup.policy", "compact"), ("max.message.bytes", "20000000")];
+    client.create_topic("t", 1, &settings);
+    let with_key = |value: &str| {
+        let mut records = records(NO_ID, &[value]);
+        records[0].key = Some("k".into());
+        request_of("t", &records)
+    };
+    let value = quorate_local::noise(1, MAX_RECORD_BYTES);
+    let mut refused = client.call(9, &with_key(&value));
+    let message = refused.responses[0].partition_responses[0].error_message.take().unwrap();
+    assert!(message.contains("MAX_RECORD_BYTES = 10485760"), "{message:?}");
+    assert_eq!(outcome(refused), Err(MessageTooLarge));
+
+    assert_eq!(outcome(client.call(9, &with_key(&value[1..]))), Ok(0));
+    cluster.ok(&["log", "trim", "t", "--before", "1"]);
+    assert!(first_fetch(&mut client, "t", 0) == [&value.as_bytes()[1..]]);
+}
+
+#[test]
+fn below_format_level_15_a_large_record_is_too_large() {
+    let cluster = crate::large_records::cluster_of_level_14();
+    let gateway = Gateway::start(&cluster, &[]);
+    let mut client = gateway.connect();
+    client.create_topic("t", 1, &[]);
+    let large = vec![b'v'; 2 << 20];
+    assert_eq!(outcome(client.call(9, &compressed(NO_ID, &[&large]))), Err(MessageTooLarge));
+    assert_eq!(client.append("t", NO_ID, &["next"]), Ok(0));
 }
 
 #[test]
@@ -76,7 +140,7 @@ fn a_batch_is_accepted_up_to_32_mib_unpacked() {
         Err(MessageTooLarge)
     );
     // Nothing is appended unless the whole batch is valid.
-    let too_large = vec![b'v'; (1 << 20) + 1];
+    let too_large = vec![b'v'; MAX_RECORD_BYTES + 1];
     let mut invalid = vec![&large[..]; 9];
     invalid.push(&too_large);
     assert_eq!(outcome(client.call(9, &compressed(NO_ID, &invalid))), Err(MessageTooLarge));
