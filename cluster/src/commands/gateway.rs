@@ -1,5 +1,6 @@
 //! `quorate gateway`: starts the front ends for HTTP and for Kafka's protocol.
 
+use quorate_kafka::Access;
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -7,10 +8,14 @@ use quorate_kit::{
     service::{Runtime, ServiceKind},
 };
 
+use super::gateway_readiness;
 use crate::args::GatewayArgs;
 
 /// Serves until it is interrupted.
 pub async fn run(args: &GatewayArgs, global: &Global, output: Output) -> Result<(), Failure> {
+    if let Some(address) = args.check_ready {
+        return gateway_readiness::check(address, global, output).await;
+    }
     let runtime = Runtime::start(&args.service, args.stop_delay, output).await?;
     let ended = serve(args, global, output, &runtime).await;
     runtime.finish(ended).await
@@ -25,12 +30,22 @@ async fn serve(
     let http =
         || quorate_gateway::run(&args.http, global, output, runtime.service(ServiceKind::Http));
     let Some(address) = args.kafka.address else { return http().await };
+    if args.http.listen.is_none() && args.http.http_certificate.is_some() {
+        return Err(Failure::usage(
+            "--http-certificate has no effect: with --kafka, HTTP needs --listen",
+        )
+        .advise("add --listen ADDRESS, or use --kafka-certificate for Kafka's clients"));
+    }
     quorate_gateway::check_exposure(address, &args.http, global)?;
     let service = runtime.service(ServiceKind::Kafka);
-    let kafka =
-        quorate_kafka::run(address, &args.kafka, args.http.require_token, global, output, service);
+    let access = Access {
+        require_token: args.http.require_token,
+        share_credentials: args.http.share_credentials,
+    };
+    let kafka = quorate_kafka::run(address, &args.kafka, access, global, output, service);
     match args.http.listen {
-        Some(_) => tokio::try_join!(http(), kafka).map(drop),
+        // Kafka's options are checked first, so that no port opens if they are refused.
+        Some(_) => tokio::try_join!(kafka, http()).map(drop),
         None => kafka.await,
     }
 }

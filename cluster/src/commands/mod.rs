@@ -10,6 +10,7 @@ pub mod dev;
 mod drill;
 pub mod fence;
 mod gateway;
+mod gateway_readiness;
 pub mod group;
 pub mod leaders;
 pub mod lock;

@@ -19,7 +19,7 @@
 //! | `answers`, `problem` | what answers and refusals have in common |
 //! | `callers` | as whom the gateway calls the cluster |
 //! | `origins` | which web pages may use it |
-//! | `server` | connections |
+//! | `server`, `tls` | connections, and their encryption |
 //! | `metrics` | what is counted |
 
 mod answers;
@@ -46,6 +46,7 @@ mod server;
 mod shape;
 mod table;
 mod tail;
+mod tls;
 mod topic_claims;
 mod topic_read;
 mod topic_records;
@@ -69,7 +70,7 @@ use quorate_kit::{
     exit::Failure,
     options::Global,
     output::Output,
-    service::{Probe, Service, Site},
+    service::{Probe, ServerCertificate, Service, Site},
 };
 use tokio::{sync::watch, time};
 
@@ -121,6 +122,8 @@ struct App {
     service: Service,
     callers: Callers,
     origins: Origins,
+    /// `None` without TLS.
+    certificate: Option<Arc<ServerCertificate>>,
     budget: Budget,
     /// Becomes true when the gateway ends. Whatever is in progress holds a receiver.
     stopping: watch::Sender<bool>,
@@ -141,15 +144,23 @@ pub fn run<'a>(
         let address = args.address();
         check_exposure(address, args, global)?;
         let used = if args.require_token { global.without_credentials() } else { global.clone() };
-        tokio::select! {
-            () = service.wait_for_credentials(&used, Site::Own) => {}
+        let starting = async {
+            service.wait_for_credentials(&used, Site::Own).await;
+            service.watch_cluster(&used, Site::Own);
+            tls::open(args, global, &service).await
+        };
+        let certificate = tokio::select! {
+            opened = starting => opened?.map(Arc::new),
             () = service.stopping() => return Ok(()),
-        }
-        service.watch_cluster(&used, Site::Own);
+        };
         let app = Arc::new(App {
             service: service.clone(),
             callers: Callers::new(global, args.require_token)?,
-            origins: Origins(args.allowed_origins.clone()),
+            origins: Origins {
+                allowed: args.allowed_origins.clone(),
+                certificate: certificate.clone(),
+            },
+            certificate,
             budget: Budget::default(),
             stopping: watch::Sender::new(false),
         });
@@ -161,10 +172,16 @@ pub fn run<'a>(
         let address = listener.local_addr().map_err(cannot_listen)?;
         service.announce(global, &address.to_string());
         announce(address, args, global, output)?;
-        tokio::select! {
-            never = service.accept(listener, |stream, _| server::connection(stream, app.clone())) => {
-                match never {}
+        let serve_one = |stream, peer| server::connection(stream, peer, app.clone());
+        let reloading = async {
+            match &app.certificate {
+                Some(certificate) => certificate.reload(&service).await,
+                None => std::future::pending().await,
             }
+        };
+        tokio::select! {
+            never = service.accept(listener, serve_one) => match never {},
+            never = reloading => match never {},
             () = service.stopping() => {}
         }
         app.stopping.send_replace(true);
@@ -218,7 +235,8 @@ fn announce(
     global: &Global,
     output: Output,
 ) -> Result<(), Failure> {
-    let address = format!("http://{address}");
+    let scheme = if args.http_certificate.is_some() { "https" } else { "http" };
+    let address = format!("{scheme}://{address}");
     let without_token = match (args.require_token, credentials(global)) {
         (true, _) => "callers without a token are refused".to_owned(),
         (false, Some(own)) => format!("callers without a token use {own}"),
@@ -285,7 +303,7 @@ impl App {
         }
         // Lets the console ask for a token.
         if !has_token {
-            self.callers.of(&parts.headers)?;
+            self.callers.of(&parts.headers).await?;
         }
         Err(refusal)
     }
@@ -308,7 +326,7 @@ impl App {
         };
         let (headers, stopping) = (&parts.headers, &self.stopping);
         let call = Call::new(operation, log, &parts.uri, headers.clone())?;
-        let caller = self.callers.of(headers)?;
+        let caller = self.callers.of(headers).await?;
         if upload.has_body() {
             caller.authenticate().await?;
         }

@@ -6,9 +6,10 @@
 //! rebinding); so under a name that anybody could have given it, the gateway answers only requests that can't be a
 //! page's.
 
-use std::{fmt, net::IpAddr};
+use std::{fmt, net::IpAddr, sync::Arc};
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header, uri::Authority};
+use quorate_kit::service::ServerCertificate;
 use quorate_proto::v1::ErrorKind;
 
 use super::{names, operations, problem::Problem};
@@ -57,8 +58,12 @@ pub fn parse(text: &str) -> Result<Origin, String> {
 }
 
 /// Decides by the headers of a request.
-#[derive(Clone, Debug, Default)]
-pub struct Origins(pub Vec<Origin>);
+#[derive(Default)]
+pub struct Origins {
+    pub allowed: Vec<Origin>,
+    /// The gateway's, if it serves TLS.
+    pub certificate: Option<Arc<ServerCertificate>>,
+}
 
 impl Origins {
     /// The headers with which the answer is for the web page that sent the request, if one did.
@@ -70,11 +75,12 @@ impl Origins {
         let Some(origin) = text(headers, header::ORIGIN)? else {
             return Ok(HeaderMap::new());
         };
-        if self.0.iter().any(|allowed| allowed.text == origin) {
+        if self.allowed.iter().any(|allowed| allowed.text == origin) {
             return Ok(allowed(headers));
         }
-        // A proxy in front of the gateway may speak TLS.
-        if ["http://", "https://"].iter().any(|s| origin.strip_prefix(s) == Some(host.as_str())) {
+        // A proxy in front of a gateway without TLS may add it.
+        let is_own = |scheme: &str| origin.strip_prefix(scheme) == Some(host.as_str());
+        if is_own("https://") || (self.certificate.is_none() && is_own("http://")) {
             return Ok(HeaderMap::new());
         }
         Err(refused(format!("web pages from {origin} may not use this gateway"))
@@ -95,14 +101,15 @@ impl Origins {
         let message = format!(
             "this gateway does not answer to the name {host} where a web page may be calling"
         );
+        let scheme = if self.certificate.is_some() { "https" } else { "http" };
         Err(refused(message).advise(format!(
             "send a token of a secured cluster or, from a program, the header Sec-Quorate-Client: 1; or start the \
-             gateway with --allow-origin http://{host}"
+             gateway with --allow-origin {scheme}://{host}"
         )))
     }
 
     /// Whether no web page can have made the browser call the gateway by this name. Only somebody in the
-    /// same network can define names without a dot.
+    /// same network can define names without a dot, and the certificate's names are the operator's.
     fn is_own_name(&self, host: &str) -> bool {
         let Ok(authority) = host.parse::<Authority>() else { return host.is_empty() };
         let name = authority.host();
@@ -110,7 +117,8 @@ impl Origins {
         address.parse::<IpAddr>().is_ok()
             || !name.contains('.')
             || name.ends_with(".localhost")
-            || self.0.iter().any(|allowed| allowed.host == name)
+            || self.allowed.iter().any(|allowed| allowed.host == name)
+            || self.certificate.as_ref().is_some_and(|certificate| certificate.is_for(name))
     }
 }
 
@@ -182,7 +190,8 @@ mod tests {
 
     #[test]
     fn who_may_use_it() {
-        let origins = Origins(vec![parse("https://app.example.com").unwrap()]);
+        let allowed = vec![parse("https://app.example.com").unwrap()];
+        let origins = Origins { allowed, certificate: None };
         // Host, Origin (empty: none), whether it is accepted, and whether as another origin.
         for (host, origin, accepted, shared) in [
             ("127.0.0.1:7180", "", true, false),

@@ -8,7 +8,7 @@ use quorate_kit::{
     output::units,
 };
 
-use crate::{brokers::Address, groups::SESSION_TIMEOUT_MS};
+use crate::{brokers::Address, groups::SESSION_TIMEOUT_MS, listeners::NamedListener};
 
 /// Options for Kafka clients.
 #[derive(Clone, Debug, Args)]
@@ -20,6 +20,13 @@ pub struct KafkaArgs {
     /// The address at which Kafka clients reach this gateway; each gateway needs its own [default: that of --kafka]
     #[arg(long, value_name = "HOST:PORT", requires = "kafka", help_heading = "Kafka")]
     pub(crate) advertise: Option<Address>,
+    /// Also serve Kafka's protocol on a named listener, for the clients of another network; can be
+    /// repeated. Give every gateway the same names. Options, separated by commas: advertise=HOST:PORT;
+    /// login=required, certificate or optional; certificate=FILE, key=FILE and ca=FILE, or tls=off
+    /// [default: the security of --kafka]
+    #[arg(long = "kafka-listener", value_name = "NAME=ADDRESS[,OPTION...]")]
+    #[arg(requires = "kafka", help_heading = "Kafka")]
+    pub(crate) kafka_listeners: Vec<NamedListener>,
     /// This gateway's number among the brokers [default: the one that its address had, or a free one]
     #[arg(long, value_name = "N", requires = "kafka", help_heading = "Kafka")]
     #[arg(value_parser = value_parser!(i32).range(0..))]
@@ -50,7 +57,7 @@ pub struct KafkaArgs {
     #[arg(long, value_name = "FILE", requires = "kafka_certificate", help_heading = "Kafka")]
     pub(crate) kafka_ca: Option<PathBuf>,
     /// Refuse the clients' certificates in this revocation list (PEM), like the nodes' setting tls.crl
-    #[arg(long, value_name = "FILE", requires = "kafka_certificate", help_heading = "Kafka")]
+    #[arg(long, value_name = "FILE", requires = "kafka", help_heading = "Kafka")]
     pub(crate) kafka_crl: Option<PathBuf>,
 }
 
@@ -62,13 +69,16 @@ fn parse_session_timeout(text: &str) -> Result<Duration, String> {
     Err("expected a time from 1s to 30m".to_owned())
 }
 
-/// clap parser. Kafka's users are used to `localhost:9092`.
+/// clap parser.
 fn parse_listener(text: &str) -> Result<SocketAddr, &'static str> {
-    let address = match text.strip_prefix("localhost:") {
-        Some(port) => format!("127.0.0.1:{port}").parse(),
-        None => text.parse(),
-    };
-    address.map_err(
-        |_| "expected IP:PORT, such as 127.0.0.1:9092. Give a host's name with --advertise",
-    )
+    socket_address(text)
+        .ok_or("expected IP:PORT, such as 127.0.0.1:9092. Give a host's name with --advertise")
+}
+
+/// An address to listen on. Kafka's users are used to `localhost:9092`.
+pub(crate) fn socket_address(text: &str) -> Option<SocketAddr> {
+    match text.strip_prefix("localhost:") {
+        Some(port) => format!("127.0.0.1:{port}").parse().ok(),
+        None => text.parse().ok(),
+    }
 }

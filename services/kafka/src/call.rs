@@ -11,6 +11,7 @@ use crate::{
     brokers::{Brokers, Health},
     fetch::Fetcher,
     groups::Groups,
+    listeners::Listener,
     metrics::Traffic,
     produce::Producers,
     security::{Callers, Exclusive, Rights, Tenant},
@@ -25,8 +26,6 @@ pub(crate) struct Gateway {
     pub own: Client,
     /// Identifies the cluster to Kafka's clients.
     pub cluster_id: String,
-    /// Kafka's name for how clients connect, such as `SASL_SSL`.
-    pub security_protocol: &'static str,
     pub sites: Sites,
     /// The level at which a mirror's copies are read.
     pub mirror_level: Level,
@@ -90,6 +89,8 @@ pub(crate) struct Call {
     pub version: i16,
     pub client_id: String,
     pub peer: SocketAddr,
+    /// The one that it came through. Every address in its answer is of this listener.
+    pub listener: Arc<Listener>,
     /// What its connection remembers about transactions.
     pub connection: Arc<transactions::Connection>,
     pub held: Arc<Mutex<Vec<Share>>>,

@@ -16,9 +16,10 @@ use tokio::{
 use crate::{
     call::{Call, Caller, Gateway},
     dispatch::{self, Answer},
+    listeners::Listener,
     metrics::Arrival,
     produce::Pipeline,
-    security::{self, Authenticated},
+    security::{self, Authenticated, Login},
     transactions,
     wire::{self, Closed, Frame, Lookahead, MAX_FRAME_BYTES, Outgoing, Request},
 };
@@ -32,11 +33,10 @@ const MAX_IDLE: Duration = Duration::from_secs(600);
 /// How long a connection that the gateway ends waits for the client to close its side.
 const LINGER: Duration = Duration::from_millis(500);
 
-/// What all connections of a listener share.
+/// What all connections share.
 pub(crate) struct Shared {
     pub gateway: Arc<Gateway>,
     pub budget: Budget,
-    pub require_token: bool,
     /// Becomes true when the gateway stops. Each connection holds a receiver.
     pub stopping: watch::Sender<bool>,
 }
@@ -44,6 +44,7 @@ pub(crate) struct Shared {
 /// The other end.
 pub(crate) struct Peer {
     pub address: SocketAddr,
+    pub listener: Arc<Listener>,
     pub encrypted: bool,
     /// Its certificate, if it has presented one.
     pub certified: Option<security::Certified>,
@@ -74,10 +75,9 @@ pub(crate) async fn serve(
         };
         let (queue, unanswered) = mpsc::channel(MAX_UNANSWERED);
         let requests = Requests { caller: &login.caller, peer, shared, queue };
-        let mut writing =
-            pin!(write_answers(&mut output, unanswered, &shared.gateway, &login.caller));
+        let mut writing = pin!(write_answers(&mut output, unanswered, &shared.gateway, &login));
         let read = tokio::select! {
-            read = requests.read(&mut input, first) => read,
+            read = requests.read(&mut input, first, login.session_end()) => read,
             failed = &mut writing => return failed,
             revoked = login.revoked() => return Err(revoked),
         };
@@ -107,7 +107,9 @@ impl Requests<'_> {
         self,
         input: &mut BufReader<Lookahead<impl AsyncRead + Unpin>>,
         mut first: Option<Frame>,
+        session_end: impl Future<Output = ()>,
     ) -> Result<(), Closed> {
+        let mut session_end = pin!(session_end);
         let mut pipeline = Pipeline::default();
         let tenant = &self.caller.tenant;
         let account = tenant.account(&self.shared.budget);
@@ -123,6 +125,7 @@ impl Requests<'_> {
                 None => tokio::select! {
                     biased;
                     _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
+                    () = &mut session_end => return Ok(()),
                     frame = Frame::read(input, &account, || tenant.pace(), MAX_FRAME_BYTES, MAX_IDLE) => frame?,
                 },
             };
@@ -137,6 +140,7 @@ impl Requests<'_> {
                 version: request.version,
                 client_id: String::new(),
                 peer: self.peer.address,
+                listener: self.peer.listener.clone(),
                 connection: connection.clone(),
                 held: held.clone(),
             };
@@ -197,12 +201,13 @@ async fn write_answers(
     output: &mut (impl AsyncWrite + Unpin),
     mut unanswered: mpsc::Receiver<Unanswered>,
     gateway: &Gateway,
-    caller: &Caller,
+    login: &Login,
 ) -> Result<(), Closed> {
     while let Some(Unanswered { arrival, answer, held, written }) = unanswered.recv().await {
         let answer = answer.await?;
+        login.confirm().await?;
         let bytes = answer.pieces.iter().map(Bytes::len).sum();
-        answer.send(output, || gateway.fetcher.is_short_of_memory(&caller.tenant)).await?;
+        answer.send(output, || gateway.fetcher.is_short_of_memory(&login.caller.tenant)).await?;
         gateway.traffic.count_answer(arrival, bytes);
         drop((held, written));
     }

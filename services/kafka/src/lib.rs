@@ -4,6 +4,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `start`, `server`, `connection` | becoming a broker; listening and stopping; the order of a connection's requests and answers |
+//! | `listeners` | the ports for clients, each with its advertised address and its security |
 //! | `wire` | frames, the versions that are offered, and the bounds on what a request may claim |
 //! | `dispatch`, `call`, `refusal` | from a request to its handler; what handlers get, and how they refuse |
 //! | `metrics`, `lag` | counting requests; measuring the lag of consumer groups |
@@ -27,6 +28,7 @@ mod dispatch;
 mod fetch;
 mod groups;
 mod lag;
+mod listeners;
 mod metrics;
 mod mixed_sites;
 mod produce;
@@ -41,4 +43,4 @@ mod topics;
 mod transactions;
 mod wire;
 
-pub use self::{args::KafkaArgs, metrics::table::METRICS, server::run};
+pub use self::{args::KafkaArgs, listeners::Access, metrics::table::METRICS, server::run};

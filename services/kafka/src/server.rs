@@ -3,17 +3,21 @@
 use std::{convert::Infallible, net::SocketAddr, sync::Arc, time::Duration};
 
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use futures::future::LocalBoxFuture;
+use futures::future::{LocalBoxFuture, select_all};
 use quorate_client::{Client, Level};
 use quorate_kit::{
     exit::Failure,
-    listen,
     options::Global,
     output::Output,
     sdk,
     service::{Service, Site},
 };
-use tokio::{net::TcpStream, sync::watch, time};
+use serde_json::json;
+use tokio::{
+    net::{TcpListener, TcpStream},
+    sync::watch,
+    time,
+};
 
 use crate::{
     args::KafkaArgs,
@@ -21,8 +25,9 @@ use crate::{
     call::Gateway,
     connection::{self, Peer, Shared},
     groups, lag,
+    listeners::{self, Access, Listener, LoginRule, Reserved, clients_of},
     metrics::Traffic,
-    security::{Callers, Exclusive, Tls, keep_exclusive_names},
+    security::{Callers, Exclusive, keep_exclusive_names},
     sites::sort_endpoints,
     start::{self, Joined},
     topics::maintain_defaults,
@@ -36,8 +41,7 @@ const READINESS_EVERY: Duration = Duration::from_millis(100);
 /// How long requests in progress may take when the gateway stops. Clients repeat the others elsewhere.
 const GRACE: Duration = Duration::from_secs(2);
 
-/// Serves Kafka's protocol at `address` until the service stops. With `require_token`, clients need credentials of
-/// their own.
+/// Serves Kafka's protocol at `address`, and on the named listeners, until the service stops.
 /// The future is boxed so that its code is compiled in this crate, not in the caller's.
 ///
 /// # Errors
@@ -45,48 +49,37 @@ const GRACE: Duration = Duration::from_secs(2);
 pub fn run<'a>(
     address: SocketAddr,
     args: &'a KafkaArgs,
-    require_token: bool,
+    access: Access,
     global: &'a Global,
     output: Output,
     service: Service,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
-        let cannot_listen = |why: std::io::Error| {
-            Failure::refused(format!("can't listen on {address}: {}", sdk::plain(&why.to_string())))
-        };
-        let socket = listen::reserve(address).map_err(cannot_listen)?;
-        let address = socket.local_addr().map_err(cannot_listen)?;
-        let advertised = args.advertise.clone().or_else(|| address.to_string().parse().ok());
-        let advertised = advertised.ok_or_else(|| {
-            Failure::usage(format!("Kafka clients can't connect to {address}")).advise(
-                "add --advertise HOST:PORT, with the address at which they reach this gateway",
-            )
-        })?;
+        let planned = listeners::plan(address, args, access, global)?;
+        let reserved = planned.into_iter().map(Reserved::bind).collect::<Result<Vec<_>, _>>()?;
         let starting = async {
             service.wait_for_credentials(global, Site::Own).await;
             service.watch_cluster(global, Site::Own);
-            let tls = start::open_tls(args, global, &advertised.host, &service).await?;
+            let mut listeners = Vec::new();
+            for port in &reserved {
+                listeners.push(Arc::new(port.open(&service).await?));
+            }
+            let default = &listeners[0];
             let sorted = sort_endpoints(global).await;
             let own = own_client(&sorted)?;
-            let options = Options {
-                tls: tls.is_some(),
-                require_token,
-                metrics: service.is_monitored(),
-                lists_zones: true,
-                zone: global.zone.clone(),
-            };
-            let addresses = (address, &advertised);
+            let options = Options::new(&listeners, service.is_monitored(), global.zone.clone());
+            let addresses = (default.bound, &default.advertised);
             let joined = start::join(&own, addresses, args.broker_id, options, &service).await?;
             // A gateway that still waits for its certificate or its lease is not running.
-            service.announce(global, &advertised.to_string());
-            Ok::<_, Failure>((tls.map(Arc::new), sorted, own, joined))
+            service.announce(global, &default.advertised.to_string());
+            Ok::<_, Failure>((listeners, sorted, own, joined))
         };
-        let (tls, global, own, joined) = tokio::select! {
+        let (listeners, global, own, joined) = tokio::select! {
             started = starting => started?,
             () = service.stopping() => return Ok(()),
         };
         // Not earlier: clients and other gateways take an accepted connection as a sign of service.
-        let listener = socket.listen(listen::BACKLOG).map_err(cannot_listen)?;
+        let sockets = reserved.into_iter().map(Reserved::listen).collect::<Result<Vec<_>, _>>()?;
         let Joined { who, sites, origin, brokers, defaults } = joined;
         let broker_id = brokers.own_id();
         let at_origin = global.with_first_site(origin.site);
@@ -97,12 +90,6 @@ pub fn run<'a>(
             mirror_level: args.mirror_consistency.map_or(Level::Linearizable, Level::from),
             announced: Default::default(),
             cluster_id: URL_SAFE_NO_PAD.encode(&origin.cluster_id),
-            security_protocol: match (require_token, tls.is_some()) {
-                (true, true) => "SASL_SSL",
-                (true, false) => "SASL_PLAINTEXT",
-                (false, true) => "SSL",
-                (false, false) => "PLAINTEXT",
-            },
             service: service.clone(),
             traffic: Traffic::new(service.clone()),
             callers,
@@ -117,32 +104,20 @@ pub fn run<'a>(
             transactions: Transactions::new(args.kafka_transactions, &who.name),
             groups: groups::Groups::new(args.kafka_session_timeout),
         });
-        output.note(&match (require_token, who.name.as_str()) {
-            (true, _) => "Kafka clients need a token or a certificate".to_owned(),
-            (false, "") => "Kafka clients without a token are anonymous".to_owned(),
-            (false, own) => format!("Kafka clients without a token or a certificate act as {own}"),
-        });
         service.set_ready(gateway.brokers.may_coordinate());
-        let document = serde_json::json!({ "kafka": address.to_string(), "broker_id": broker_id });
-        output.answer(&document, || format!("listening for Kafka clients on {address}\n"))?;
+        announce(&listeners, broker_id, &who.name, output)?;
 
         let budget = wire::budget();
         let stopping = watch::Sender::new(false);
-        let shared = Arc::new(Shared { gateway: gateway.clone(), budget, require_token, stopping });
-        let reloading = async {
-            match &tls {
-                Some(tls) => tls.reload(&service).await,
-                None => std::future::pending().await,
-            }
-        };
-        let serve_one = |stream, peer| serve(stream, peer, tls.clone(), shared.clone());
+        let shared = Arc::new(Shared { gateway: gateway.clone(), budget, stopping });
+        let ports = sockets.into_iter().zip(&listeners);
+        let accepting = ports.map(|(socket, listener)| Box::pin(accept(socket, listener, &shared)));
         tokio::select! {
-            never = service.accept(listener, serve_one) => match never {},
+            (never, ..) = select_all(accepting) => match never {},
             never = coordinate(&gateway) => match never {},
             never = maintain_defaults(&gateway) => match never {},
             never = gateway.health.follow(&gateway) => match never {},
             never = keep_exclusive_names(&gateway) => match never {},
-            never = reloading => match never {},
             never = follow_lease(&gateway) => match never {},
             never = lag::follow(&gateway) => match never {},
             () = service.stopping() => {}
@@ -152,6 +127,36 @@ pub fn run<'a>(
             again = service.aborted() => Err(again),
         }
     })
+}
+
+/// Says where the gateway listens, and as whom clients without credentials act. `own` is its principal.
+fn announce(
+    listeners: &[Arc<Listener>],
+    broker_id: i32,
+    own: &str,
+    output: Output,
+) -> Result<(), Failure> {
+    let mut text = String::new();
+    let mut named = Vec::new();
+    for listener in listeners {
+        let clients = clients_of(listener.name.as_deref());
+        output.note(&match (listener.login, own) {
+            (LoginRule::Certificate, _) => format!("{clients} need a certificate"),
+            (LoginRule::Required, _) => format!("{clients} need a token or a certificate"),
+            (LoginRule::Optional, "") => format!("{clients} without a token are anonymous"),
+            (LoginRule::Optional, own) => {
+                format!("{clients} without a token or a certificate act as {own}")
+            }
+        });
+        let address = listener.bound.to_string();
+        text += &format!("listening for {clients} on {address}\n");
+        if let Some(name) = &listener.name {
+            let advertised = listener.advertised.to_string();
+            named.push(json!({ "name": name, "address": address, "advertised": advertised }));
+        }
+    }
+    let default = listeners[0].bound.to_string();
+    output.answer(&json!({ "kafka": default, "broker_id": broker_id, "listeners": named }), || text)
 }
 
 /// The client for leases, groups and transactions. It reads from the leaders in any zone, because
@@ -185,10 +190,31 @@ async fn follow_lease(gateway: &Gateway) -> Infallible {
     }
 }
 
-async fn serve(stream: TcpStream, address: SocketAddr, tls: Option<Arc<Tls>>, shared: Arc<Shared>) {
-    let plain = Peer { address, encrypted: false, certified: None };
-    let served = match tls {
-        Some(tls) => tls.serve(stream, address, &shared).await,
+/// Serves a listener's connections and follows its certificate. Dropping the future closes the port.
+async fn accept(socket: TcpListener, listener: &Arc<Listener>, shared: &Arc<Shared>) -> Infallible {
+    let service = &shared.gateway.service;
+    let reloading = async {
+        match &listener.tls {
+            Some(tls) => tls.certificate.reload(service).await,
+            None => std::future::pending().await,
+        }
+    };
+    let serve_one = |stream, peer| serve(stream, peer, listener.clone(), shared.clone());
+    tokio::select! {
+        never = service.accept(socket, serve_one) => never,
+        never = reloading => never,
+    }
+}
+
+async fn serve(
+    stream: TcpStream,
+    address: SocketAddr,
+    listener: Arc<Listener>,
+    shared: Arc<Shared>,
+) {
+    let plain = Peer { address, listener: listener.clone(), encrypted: false, certified: None };
+    let served = match &listener.tls {
+        Some(tls) => tls.serve(stream, address, listener.clone(), &shared).await,
         None => connection::serve(stream, &plain, &shared).await,
     };
     if let Err(Closed::Because(why)) = served {

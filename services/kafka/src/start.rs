@@ -1,4 +1,4 @@
-//! What has to succeed before the gateway serves: its certificate, and its lease at the cluster.
+//! What has to succeed before the gateway serves: its lease at the cluster.
 //!
 //! A gateway that serves metrics waits while its credentials are unusable, so that an alert can
 //! name the cause. Any other gateway exits with the reason.
@@ -8,16 +8,13 @@ use std::{net::SocketAddr, time::Duration};
 use quorate_client::{Client, Consistency, ErrorKind, WhoAmIResponse};
 use quorate_kit::{
     exit::Failure,
-    options::Global,
     sdk,
     service::{Cause, Service},
 };
 use tokio::time::{self, Instant};
 
 use crate::{
-    args::KafkaArgs,
     brokers::{Address, Brokers, Options, Registration},
-    security::Tls,
     sites::{Origin, Sites},
     topics::Defaults,
 };
@@ -31,29 +28,6 @@ const ID_FREE_WITHIN: Duration = Duration::from_secs(15);
 const PERMISSIONS: &str = "the gateway's principal needs \
     --allow 'read,append,create,fence,trim,configure:_kafka/*', \
     --allow observe to show the cluster's status, and --allow 'view:*' to export consumer lag";
-
-/// `None` if the listener doesn't use TLS. `host` is the advertised one.
-pub(crate) async fn open_tls(
-    args: &KafkaArgs,
-    global: &Global,
-    host: &str,
-    service: &Service,
-) -> Result<Option<Tls>, Failure> {
-    let Some(files) = Tls::files(args, global)? else { return Ok(None) };
-    let mut step = service.step();
-    loop {
-        let failure = match Tls::open(files.clone(), host) {
-            Ok(tls) => return Ok(Some(tls)),
-            Err(failure) if service.is_monitored() => failure,
-            Err(failure) => return Err(failure),
-        };
-        let cause = Tls::check_certificate(&files, service).err().unwrap_or(Cause::CredentialFile);
-        if step.failed(cause) {
-            tracing::warn!("waiting for a usable certificate for Kafka clients: {failure}");
-        }
-        time::sleep(RETRY_AFTER).await;
-    }
-}
 
 /// What a gateway has learned when it has its lease.
 pub(crate) struct Joined {

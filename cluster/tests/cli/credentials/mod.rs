@@ -1,6 +1,7 @@
 //! Tokens and certificates: their expiry is announced, and they can be replaced and revoked.
 
 mod expiry;
+mod gateway_tls;
 mod lists;
 mod renewal;
 mod revocation;

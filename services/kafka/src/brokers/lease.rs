@@ -334,7 +334,7 @@ impl Brokers {
         self.lease.absences.lock().note(cursors, time::Instant::now());
         let mut live: Vec<Broker> = cursors.iter().filter_map(live_broker).collect();
         let others = live.iter().map(|broker| broker.id).filter(|id| *id != self.own_id());
-        *self.others.lock() = others.map(|id| (id, Options::of(id, cursors))).collect();
+        let mut others: Vec<_> = others.map(|id| (id, Options::of(id, cursors))).collect();
         // The other gateways are on their way here, and keep their partitions and groups meanwhile.
         if self.moved.lock().is_some_and(|moved| moved.elapsed() < MOVE_WITHIN) {
             for old in self.live().iter() {
@@ -343,9 +343,11 @@ impl Brokers {
                 };
                 if !live.iter().any(replaces) {
                     live.push(old.clone());
+                    others.extend(self.others.lock().iter().find(|(id, _)| *id == old.id).cloned());
                 }
             }
         }
+        *self.others.lock() = others;
         live.sort_by_key(|broker| broker.id);
         if !live.is_empty() {
             self.live.send_replace(Arc::new(live));

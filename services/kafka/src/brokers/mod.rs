@@ -7,6 +7,7 @@ mod lease;
 mod neighbours;
 mod options;
 mod outage;
+mod views;
 mod zones;
 
 use std::{
@@ -102,7 +103,8 @@ impl Brokers {
         self.id.load(Ordering::Relaxed)
     }
 
-    /// Sorted by id, and never empty.
+    /// Sorted by id, and never empty. The addresses are those of the default listeners, so answers
+    /// to clients use [`Self::zones`] instead.
     pub fn live(&self) -> Arc<Vec<Broker>> {
         self.live.borrow().clone()
     }
@@ -122,43 +124,14 @@ impl Brokers {
         others.iter().any(|(_, options)| !options.as_ref().is_some_and(|it| it.lists_zones))
     }
 
-    /// The live gateways with their zones.
-    pub fn zones(&self) -> Zones {
-        let live = self.live();
-        let own_id = self.own_id();
-        let others = self.others.lock();
-        Zones::new(live, |id| match id == own_id {
-            true => Some(&self.lease.published),
-            false => others.iter().find(|(other, _)| *other == id)?.1.as_ref(),
-        })
-    }
-
-    /// The gateway to which this one sends a consumer in `rack` for the log named `key`, if any.
-    pub fn redirection(&self, key: &str, rack: &str) -> Option<i32> {
-        self.zones_for(rack)?.redirection(self.own_id(), key, rack)
-    }
-
-    /// A number that changes whenever a [redirection](Self::redirection) for `rack` may.
-    pub fn redirections(&self, rack: &str) -> Option<u64> {
-        self.zones_for(rack).map(|zones| zones.fingerprint())
-    }
-
-    /// `None` if a consumer in `rack` is never redirected. Most fetches end here, without a lock.
-    fn zones_for(&self, rack: &str) -> Option<Zones> {
-        let stays = rack.is_empty() || self.lease.published.zone.as_deref() == Some(rack);
-        (!stays).then(|| self.zones())
-    }
-
     /// Names the gateways that need other settings of a client than this one.
     fn compare_options(&self, service: &Service) {
         let own_id = self.own_id();
         for (id, options) in self.others.lock().clone() {
-            if let Some(option) = options.and_then(|other| self.lease.published.difference(&other))
-            {
-                service.remind(&format!(
-                    "only one of the brokers {own_id} and {id} has {option}, so clients can stall at \
-                     the other; give all gateways the same security options"
-                ));
+            // A gateway publishes its options a moment after it has taken its lease.
+            let Some(options) = options else { continue };
+            if let Some(warning) = self.lease.published.conflict(&options, [own_id, id]) {
+                service.remind(&warning);
             }
         }
     }

@@ -44,6 +44,11 @@ impl Zones {
         hasher.finish()
     }
 
+    /// The gateway to which tools send their requests about topics. Any gateway can serve those.
+    pub fn controller(&self) -> i32 {
+        self.live[0].id
+    }
+
     pub fn zone_of(&self, broker: &Broker) -> Option<&str> {
         let found = self.by_zone.iter().find(|(_, members)| members.contains(broker));
         found.map(|(zone, _)| zone.as_str())
@@ -74,7 +79,7 @@ mod tests {
 
     fn in_zone(zone: Option<&str>) -> Options {
         let zone = zone.map(str::to_owned);
-        Options { tls: false, require_token: false, metrics: false, lists_zones: true, zone }
+        Options { lists_zones: true, zone, ..Options::default() }
     }
 
     /// A gateway's id is its index.

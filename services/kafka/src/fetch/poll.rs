@@ -80,7 +80,7 @@ async fn fill(call: &Call, session: &mut Session, request: &FetchRequest) {
     let mut counted = 0;
     loop {
         let topic_changes = call.gateway.topics.changes();
-        let redirections = call.gateway.brokers.redirections(&request.rack_id);
+        let redirections = call.gateway.brokers.redirections(&call.listener, &request.rack_id);
         let basis = Basis { request_version: call.version, topic_changes, redirections };
         session.activate(basis, never_waits);
         let slots = &mut session.active[..];

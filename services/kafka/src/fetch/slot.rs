@@ -163,7 +163,8 @@ impl Slot {
         // Another topic may take the name at any moment.
         let is_wanted = |log: &Log| resolved.is_none() || log.partition.topic_id == key.id();
         let log = Log::of(call, topic, *index).await?;
-        let redirection = call.gateway.brokers.redirection(&log.partition.log, rack);
+        let redirection =
+            call.gateway.brokers.redirection(&call.listener, &log.partition.log, rack);
         if redirection.is_none()
             && let Some(watch) = watches.get(&log)
             && is_wanted(&log)

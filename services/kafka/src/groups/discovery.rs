@@ -9,12 +9,7 @@ use kafka_protocol::{
 };
 
 use super::{names, text};
-use crate::{
-    brokers::{self, Broker},
-    call::Call,
-    refusal::Refusal,
-    transactions,
-};
+use crate::{brokers::Broker, call::Call, refusal::Refusal, transactions};
 
 const BATCHES_SINCE: i16 = 4;
 const GROUP: i8 = 0;
@@ -60,11 +55,11 @@ fn locate(call: &Call, key_type: i8, key: &str) -> Result<Broker, Refusal> {
     match key_type {
         GROUP if brokers.may_coordinate() => {
             let log = names::log_name(names::hash(key) % names::LOGS);
-            Ok(brokers::owner(&brokers.live(), &log).clone())
+            brokers.coordinator(&log, &call.listener)
         }
         TRANSACTION => {
             let log = transactions::coordinating_log(call, key)?;
-            Ok(brokers::owner(&brokers.live(), &log).clone())
+            brokers.coordinator(&log, &call.listener)
         }
         GROUP => {
             Err(Refusal::new(Error::CoordinatorNotAvailable, "the gateway can't reach a quorum"))

@@ -42,6 +42,9 @@ fn passing(all: &[&'static str], filter: &[StrBytes]) -> Vec<&'static str> {
 
 /// Lists the groups that this gateway coordinates. Clients ask every broker.
 pub(crate) async fn list_groups(call: &Call, request: ListGroupsRequest) -> ListGroupsResponse {
+    if let Err(refusal) = call.gateway.brokers.check_all_have(&call.listener) {
+        return ListGroupsResponse::default().with_error_code(refusal.code());
+    }
     let states = passing(&STATES, &request.states_filter);
     let types = passing(&[CLASSIC, CONSUMER], &request.types_filter);
     let logs = join_all((0..LOGS).map(|index| tenure::of_log(&call.gateway, index))).await;

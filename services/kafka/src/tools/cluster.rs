@@ -12,15 +12,16 @@ use kafka_protocol::{
     protocol::StrBytes,
 };
 
-use crate::{call::Call, scans::Age, topics};
+use crate::{call::Call, groups, scans::Age, topics};
 
 /// Kafka's number for the listeners of brokers, as opposed to those of controllers.
 const BROKER_ENDPOINTS: i8 = 1;
 
-/// Kafka's numbers for the types of resources. Only the first two have settings here.
+/// Kafka's numbers for the types of resources. Only the named ones have settings here.
 const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
-const RESOURCE_TYPES: [i8; 5] = [TOPIC, BROKER, 8, 16, 32];
+const GROUP: i8 = 32;
+const RESOURCE_TYPES: [i8; 5] = [TOPIC, BROKER, 8, 16, GROUP];
 
 pub(crate) async fn describe_cluster(
     call: &Call,
@@ -34,7 +35,7 @@ pub(crate) async fn describe_cluster(
             .with_error_message(Some(message.into()));
     }
     let gateway = &call.gateway;
-    let zones = gateway.brokers.zones();
+    let zones = gateway.brokers.zones(&call.listener);
     let brokers = zones.live.iter().map(|broker| {
         let rack = zones.zone_of(broker).map(str::to_owned);
         DescribeClusterBroker::default()
@@ -45,7 +46,7 @@ pub(crate) async fn describe_cluster(
     });
     answer
         .with_cluster_id(StrBytes::from_string(gateway.cluster_id.clone()))
-        .with_controller_id(gateway.brokers.controller().into())
+        .with_controller_id(zones.controller().into())
         .with_brokers(brokers.collect())
 }
 
@@ -75,9 +76,14 @@ pub(crate) async fn list_config_resources(
         }
     }
     if is_asked(BROKER) {
-        for broker in call.gateway.brokers.live().iter() {
+        for broker in call.gateway.brokers.zones(&call.listener).live.iter() {
             answer.config_resources.push(resource(BROKER, broker.id.to_string().into()));
         }
+    }
+    if is_asked(GROUP) {
+        let configured = topics::configured_groups(&call.gateway).await;
+        let visible = configured.into_iter().filter(|group| groups::may_see_name(call, group));
+        answer.config_resources.extend(visible.map(|group| resource(GROUP, group.into())));
     }
     answer
 }

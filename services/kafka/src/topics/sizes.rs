@@ -80,7 +80,7 @@ pub(crate) async fn describe_log_dirs(
 
 async fn list(call: &Call, selection: &Selection<'_>) -> Result<Sizes, Refusal> {
     let client = call.caller.client.with_timeout(LIST_TIMEOUT);
-    let live = call.gateway.brokers.live();
+    let live = call.gateway.brokers.zones(&call.listener).live;
     let own_id = call.gateway.brokers.own_id();
     let newest = Consistency::linearizable();
     let mut owners = Owners::default();

@@ -1,13 +1,17 @@
 //! The replicas of partitions, as Kafka's clients see them.
 //!
-//! The replicas of a healthy partition are gateways: its leader, and one in each other zone. The
+//! The replicas of a healthy partition are gateways: its leader, one in each other zone, and further
+//! ones up to the declared replication factor, as far as the cluster has that many working voters. The
 //! nodes are not brokers, so one appears only while its replica has failed, as a further replica that
 //! is offline. A partition that can't be used has no replica in sync.
 
 use std::{sync::Arc, time::Duration};
 
 use kafka_protocol::messages::BrokerId;
-use quorate_client::{Consistency, topic::Topic};
+use quorate_client::{
+    Consistency,
+    topic::{Topic, settings::MIN_INSYNC_REPLICAS},
+};
 use quorate_proto::topics::is_topic_name;
 
 use super::{announced::Later, cache::Summary, log_name};
@@ -18,6 +22,9 @@ use crate::{
 
 /// A failed node's number among the brokers is this plus its own id.
 const NODES_FROM: u64 = 1_000_000;
+
+/// Replicas for which there are too few gateways get the numbers from this one on.
+const STAND_INS_FROM: i32 = 2_000_000;
 
 /// For asking a replica that needs no majority.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
@@ -36,9 +43,17 @@ pub(super) async fn find_if_down(call: &Call, name: &str) -> Option<Topic> {
     Topic::of(log).ok().filter(|topic| is_down && !topic.deleting)
 }
 
+/// The declared replication factor. Without one, tools must not take the topic to be below its `min.insync.replicas`.
+pub(super) fn stated_replicas(topic: &Topic) -> u32 {
+    let least = || u32::try_from(topic.settings.number(MIN_INSYNC_REPLICAS)).unwrap_or(1);
+    topic.replicas().unwrap_or_else(least)
+}
+
 pub(crate) struct Replicas {
     /// The leader is the first one.
     pub gateways: Vec<BrokerId>,
+    /// The number of the group's voters that have not failed.
+    working: usize,
     /// Its group has no majority, or its log is lost.
     pub is_down: bool,
     pub offline: Vec<BrokerId>,
@@ -54,7 +69,12 @@ impl Replicas {
     }
 
     pub fn in_sync(&self) -> Vec<BrokerId> {
-        if self.is_down { Vec::new() } else { self.gateways.clone() }
+        match (self.is_down, self.offline.is_empty()) {
+            (true, _) => Vec::new(),
+            (false, true) => self.gateways.clone(),
+            // The zones may have more gateways than voters are left.
+            (false, false) => self.gateways.iter().take(self.working).copied().collect(),
+        }
     }
 }
 
@@ -63,6 +83,8 @@ pub(crate) struct Survey {
     pub zones: Zones,
     pub(super) later: Later,
     findings: Arc<Findings>,
+    /// The number of voters in a group.
+    pub(super) voters: u32,
     /// Each site numbers its own groups, so a log's number may not be one of the site that writes.
     has_one_site: bool,
 }
@@ -72,9 +94,10 @@ impl Survey {
         let gateway = &call.gateway;
         let has_one_site = !gateway.sites.are_several();
         Self {
-            zones: gateway.brokers.zones(),
+            zones: gateway.brokers.zones(&call.listener),
             later,
             findings: gateway.health.findings(),
+            voters: gateway.health.durability().replicas(),
             has_one_site,
         }
     }
@@ -87,15 +110,25 @@ impl Survey {
         }
     }
 
+    /// The gateways that serve the log, followed by others until there are `least`.
+    fn gateways(&self, log: &str, least: usize) -> Vec<BrokerId> {
+        let serving: Vec<i32> = self.zones.replicas(log).collect();
+        let live = self.zones.live.iter().map(|broker| broker.id);
+        let others = live.filter(|id| !serving.contains(id)).chain(STAND_INS_FROM..);
+        serving.iter().copied().chain(others).take(least.max(serving.len())).map(BrokerId).collect()
+    }
+
     pub(super) fn replicas(&self, topic: &Summary, index: i32) -> Replicas {
         let log = log_name(&topic.first.log, index);
         let group = if index == 0 { Some(topic.group) } else { self.later.group(&log) };
         let condition = self.findings.of_group(group.filter(|_| self.has_one_site));
+        let working = (self.voters as usize).saturating_sub(condition.failed_nodes.len()).max(1);
         let as_broker = |node: u64| i32::try_from(node.saturating_add(NODES_FROM));
         let offline =
             condition.failed_nodes.into_iter().map(|node| as_broker(node).unwrap_or(i32::MAX));
         Replicas {
-            gateways: self.zones.replicas(&log).map(BrokerId).collect(),
+            gateways: self.gateways(&log, working.min(topic.replicas as usize)),
+            working,
             is_down: condition.is_down || self.later.is_lost(&log),
             offline: offline.map(BrokerId).collect(),
         }

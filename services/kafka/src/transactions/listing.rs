@@ -94,6 +94,9 @@ pub(crate) async fn list_transactions(
     call: &Call,
     request: ListTransactionsRequest,
 ) -> ListTransactionsResponse {
+    if let Err(refusal) = call.gateway.brokers.check_all_have(&call.listener) {
+        return ListTransactionsResponse::default().with_error_code(refusal.code());
+    }
     let is_filtered_for = |state: &State| {
         let filters = &request.state_filters;
         filters.is_empty() || filters.iter().any(|name| name.as_str() == kafka_name(*state))

@@ -10,6 +10,7 @@
 //! | `handle` | what one service uses: readiness, metrics, lines for the operator, connections |
 //! | `step`, `cause` | work that is repeated, and why it fails |
 //! | `credentials` | the periodic check of the credentials and of the cluster |
+//! | `certificate` | the certificate that a gateway presents to its clients |
 //! | `handshake` | whether a wrong authority file is the cause of an outage |
 //! | `logging`, `repeats` | the `tracing` subscriber; leaving out repeated lines |
 //! | `table`, `metrics` | how metrics are declared; their values and the text of a scrape |
@@ -18,6 +19,7 @@
 
 mod args;
 mod cause;
+mod certificate;
 mod credentials;
 mod endpoint;
 mod handle;
@@ -36,6 +38,7 @@ mod tests;
 pub use self::{
     args::{LogFormat, ServiceArgs},
     cause::{Cause, Site},
+    certificate::{Purpose, ServerCertificate},
     endpoint::Probe,
     handle::{Service, ServiceKind},
     logging::logs_json,

@@ -72,7 +72,7 @@ metrics! {
     LAST_PROGRESS: Gauge "quorate_service_last_progress_timestamp_seconds" ["service"]
         "When the service last did its work, in Unix time; at first, when it started. A gateway has reached the cluster, an archiver has completed a round or copied a part of one, a mirror has copied or found nothing to copy, and a standby has seen the active runner";
     CREDENTIAL_EXPIRY: Gauge "quorate_service_credential_expiry_timestamp_seconds" ["service" "credential"]
-        "When a credential expires, in Unix time; credential is certificate, authority, the same with the prefix other_site_, or kafka_certificate";
+        "When a credential expires, in Unix time; credential is certificate, authority, the same with the prefix other_site_, http_certificate, kafka_certificate, or kafka_certificate_ and the name of a listener";
     CONNECTIONS: Gauge "quorate_service_connections" ["service"]
         "Open connections from a gateway's clients";
     LINES_SUPPRESSED: Counter "quorate_service_log_lines_suppressed_total" ["service"]
