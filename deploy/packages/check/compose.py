@@ -3,11 +3,14 @@
 Usage: compose.py FILE BUNDLE    see containers.py
 """
 
+import contextlib
 import os
 import pathlib
 import re
+import socket
 import subprocess
 import sys
+import threading
 from typing import Any
 
 import yaml
@@ -16,6 +19,7 @@ from containers import Container, Network, network, run, wait_for
 HTTP_PORT = 7180
 KAFKA_PORT = 9092
 METRICS_PORT = 7380
+ORDERS = "first order\nsecond order\nthird order\n"
 METRIC_OF_JOB = {"quorate": "quorate_build_info", "quorate-services": "quorate_service_info"}
 
 Service = dict[str, Any]
@@ -29,8 +33,7 @@ def read_services(file: pathlib.Path) -> dict[str, Service]:
         assert service["restart"] == "unless-stopped", f"{name} would stay down after Docker has restarted"
         for published in service.get("ports", []):
             assert published.startswith("127.0.0.1:"), f"other machines could use {name}"
-    for port in (HTTP_PORT, KAFKA_PORT):
-        assert f"127.0.0.1:{port}:{port}" in services["gateway"]["ports"]
+    assert f"127.0.0.1:{HTTP_PORT}:{HTTP_PORT}" in services["gateway"]["ports"]
     return {name: service for name, service in services.items() if service["image"].startswith("quorate:")}
 
 
@@ -53,15 +56,44 @@ def is_healthy(container: Container, service: Service) -> bool:
     return subprocess.run(["runc", "exec", container.id, *command], check=False, capture_output=True).returncode == 0
 
 
-def is_ready(gateway: Container) -> bool:
+def is_ready(gateway: Container, service: Service) -> bool:
     assert gateway.process.poll() is None, "the gateway has exited"
-    return gateway.request(METRICS_PORT, "GET", "/readyz")[0] == 200
+    return is_healthy(gateway, service)
 
 
-def kcat(gateway: Container, *options: str, input: str | None = None) -> str:
-    """In the gateway's network, 127.0.0.1 leads to the gateway, as the published port does on the host."""
-    client = ["timeout", "60", "kcat", "-b", f"127.0.0.1:{KAFKA_PORT}", "-t", "orders", *options]
-    return run("nsenter", f"--net=/run/netns/{gateway.name}", *client, input=input)
+def publish(container: Container, mapping: str) -> None:
+    """Forwards a port of the host to the container until this program exits, as Docker's proxy does."""
+    host, port, target = mapping.split(":")
+    server = socket.create_server((host, int(port)))
+
+    def copy(source: socket.socket, sink: socket.socket) -> None:
+        # Either side may reset its connection, which has to end the other one too.
+        with contextlib.suppress(OSError):
+            while data := source.recv(1 << 16):
+                sink.sendall(data)
+        with contextlib.suppress(OSError):
+            sink.shutdown(socket.SHUT_RDWR)
+
+    def forward() -> None:
+        while True:
+            outer, _ = server.accept()
+            inner = socket.create_connection((container.address, int(target)))
+            for ends in ((outer, inner), (inner, outer)):
+                threading.Thread(target=copy, args=ends, daemon=True).start()
+
+    threading.Thread(target=forward, daemon=True).start()
+
+
+def kcat_on_host(*options: str, input: str | None = None) -> str:
+    """The host knows no container's name."""
+    return run("timeout", "60", "kcat", "-b", f"127.0.0.1:{KAFKA_PORT}", *options, input=input)
+
+
+def kcat_in(container: Container, net: Network, *options: str, input: str | None = None) -> str:
+    """Runs in the network of `container`, with the names that it knows."""
+    with_names = ["unshare", "--mount", "sh", "-ec", 'mount --bind "$0" /etc/hosts; exec "$@"', str(net.hosts)]
+    client = ["timeout", "60", "kcat", "-b", f"gateway:{KAFKA_PORT}", *options]
+    return run("nsenter", f"--net=/run/netns/{container.name}", *with_names, *client, input=input)
 
 
 def start(services: dict[str, Service], containers: dict[str, Container]) -> None:
@@ -76,17 +108,25 @@ def start(services: dict[str, Service], containers: dict[str, Container]) -> Non
         node.start()
     wait_for("all nodes are healthy", lambda: all(is_healthy(containers[name], services[name]) for name in needed))
     containers["gateway"].start()
-    wait_for("the gateway is ready", lambda: is_ready(containers["gateway"]))
+    wait_for("the gateway is ready", lambda: is_ready(containers["gateway"], services["gateway"]))
+    for mapping in services["gateway"]["ports"]:
+        publish(containers["gateway"], mapping)
 
 
-def use(containers: dict[str, Container]) -> None:
+def use(net: Network, containers: dict[str, Container]) -> None:
     gateway = containers["gateway"]
+    neighbour = containers["node1"]
     assert gateway.request(HTTP_PORT, "PUT", "/v1/logs/orders")[0] in (200, 201)
     status, body = gateway.append_over_http(HTTP_PORT, "first order")
     assert status == 200, (status, body)
-    assert f"at 127.0.0.1:{KAFKA_PORT}" in kcat(gateway, "-L")
-    kcat(gateway, "-P", input="second order\n")
-    assert containers["node1"].execute("quorate", "read", "orders") == "first order\nsecond order\n"
+    assert f"at 127.0.0.1:{KAFKA_PORT}" in kcat_on_host("-L")
+    assert f"at gateway:{KAFKA_PORT}" in kcat_in(neighbour, net, "-L")
+    kcat_on_host("-P", "-t", "orders", input="second order\n")
+    kcat_in(neighbour, net, "-P", "-t", "orders", input="third order\n")
+    assert neighbour.execute("quorate", "read", "orders") == ORDERS
+    in_group = ["-X", "auto.offset.reset=earliest", "-e", "orders"]
+    assert kcat_on_host("-G", "host", *in_group) == ORDERS
+    assert kcat_in(neighbour, net, "-G", "containers", *in_group) == ORDERS
 
 
 def scrape(settings: pathlib.Path, containers: dict[str, Container]) -> None:
@@ -116,11 +156,12 @@ def restart_docker(services: dict[str, Service], containers: dict[str, Container
     stop([survivor])
     gateway.start()
     wait_for("the gateway runs alone", lambda: gateway.request(METRICS_PORT, "GET", "/livez")[0] == 200)
+    assert not is_ready(gateway, services["gateway"]), "the gateway is healthy without a cluster"
     for container in containers.values():
         if container is not gateway:
             container.start()
-    wait_for("the gateway is ready after the nodes have started", lambda: is_ready(gateway))
-    assert kcat(gateway, "-C", "-e") == "first order\nsecond order\n"
+    wait_for("the gateway is ready after the nodes have started", lambda: is_ready(gateway, services["gateway"]))
+    assert kcat_on_host("-C", "-t", "orders", "-e") == ORDERS
 
 
 def main(file: pathlib.Path, bundle: pathlib.Path) -> None:
@@ -128,7 +169,7 @@ def main(file: pathlib.Path, bundle: pathlib.Path) -> None:
     with network(bundle) as net:
         containers = {name: create(net, name, service) for name, service in services.items()}
         start(services, containers)
-        use(containers)
+        use(net, containers)
         scrape(file.parent / "prometheus.yml", containers)
         restart_docker(services, containers)
         stop(list(reversed(containers.values())))

@@ -65,13 +65,20 @@ services:
     entrypoint: [/usr/bin/quorate, gateway]
     command:
       - --listen=0.0.0.0:7180
+      # Kafka's clients are told the address of the listener that they came through: one is for the containers of this
+      # network, and the other for this machine, whose port 9092 leads to it.
       - --kafka=0.0.0.0:9092
-      # Kafka's clients connect to this address. For clients in containers of this network: QUORATE_KAFKA_HOST=gateway
-      - --advertise=${QUORATE_KAFKA_HOST:-127.0.0.1}:9092
+      - --advertise=gateway:9092
+      - --kafka-listener=host=0.0.0.0:9094,advertise=127.0.0.1:9092
       - --metrics=0.0.0.0:7380
     environment:
       QUORATE_ENDPOINTS: *endpoints
-    ports: ["127.0.0.1:7180:7180", "127.0.0.1:9092:9092"]
+    ports: ["127.0.0.1:7180:7180", "127.0.0.1:9092:9094"]
+    healthcheck:
+      test: [CMD, /usr/bin/quorate, gateway, --check-ready, "127.0.0.1:7380", --timeout, 3s]
+      interval: 5s
+      timeout: 10s
+      start_period: 2m
     depends_on:
       node1: {condition: service_healthy}
       node2: {condition: service_healthy}
