@@ -5,6 +5,7 @@ pub mod consumers;
 mod large;
 mod limits;
 mod rules;
+mod settings;
 mod topic_ids;
 
 use kafka_protocol::{

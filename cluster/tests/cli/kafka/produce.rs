@@ -160,6 +160,15 @@ fn settings_and_refusals_take_effect() {
     assert!(answer.responses[0].partition_responses[0].log_append_time_ms > 1 << 40);
 
     assert_eq!(client.append("keyed", NO_ID, &["x"]), Err(InvalidRecord));
+    let mut mixed = records((client.new_producer(), 0, 0), &["no key", "valid", "no key"]);
+    mixed[1].key = Some("refused too".into());
+    for version in 3..=12 {
+        let answer = client.call(version, &request_of("keyed", &mixed));
+        let errors = &answer.responses[0].partition_responses[0].record_errors;
+        let listed: Vec<i32> = errors.iter().map(|error| error.batch_index).collect();
+        assert_eq!(listed, if version >= 8 { vec![0, 2] } else { Vec::new() });
+        assert_eq!(outcome(answer), Err(InvalidRecord));
+    }
     let mut keyed = records(NO_ID, &["1", "2", ""]);
     for (record, key) in keyed.iter_mut().zip(["kept", "gone", "gone"]) {
         record.key = Some(key.into());

@@ -3,6 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `decode` | from Kafka's batch to what the log stores |
+//! | `invalid` | the list of a refused batch's invalid records |
 //! | `rules` | what a topic's settings require of a batch |
 //! | `split` | dividing a batch that is too large for one append |
 //! | `stored`, `writer` | from stored records to Kafka's batch |
@@ -11,6 +12,7 @@
 //! Nodes read this format too, so its parser is in `quorate_packing::kafka`.
 
 mod decode;
+mod invalid;
 mod rules;
 mod split;
 mod stored;

@@ -203,6 +203,11 @@ impl User<'_> {
         group.owner.as_deref() == Some(self.principal)
     }
 
+    /// Whether it may see a group of this name, whatever the group's topics are.
+    pub fn may_see_name(self, name: &str) -> bool {
+        self.administrator || !self.rights.are_known() || self.has_rule(Action::View, name)
+    }
+
     /// `own` includes the other actions on a group.
     fn has_rule(self, action: Action, name: &str) -> bool {
         let allows =

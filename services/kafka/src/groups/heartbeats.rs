@@ -68,7 +68,7 @@ pub(crate) async fn consumer_group_heartbeat(
         }
     };
     let interval = if is_stable { INTERVAL } else { REBALANCING_INTERVAL };
-    let interval = interval.min(call.gateway.groups.session_timeout / HEARTBEATS_PER_SESSION);
+    let interval = interval.min(session_timeout(call, &name) / HEARTBEATS_PER_SESSION);
     let assignment = beat.assignment.map(|partitions| {
         let topics = by_topic(&partitions).into_iter().map(|(id, indexes)| {
             TopicPartitions::default().with_topic_id(id).with_partitions(indexes)
@@ -80,6 +80,11 @@ pub(crate) async fn consumer_group_heartbeat(
         .with_member_epoch(beat.epoch)
         .with_heartbeat_interval_ms(interval.as_millis() as i32)
         .with_assignment(assignment)
+}
+
+fn session_timeout(call: &Call, group: &str) -> Duration {
+    let gateway = &call.gateway;
+    gateway.defaults.session_timeout_of(group).unwrap_or(gateway.groups.session_timeout)
 }
 
 pub(super) fn by_topic<'a>(
@@ -153,7 +158,7 @@ fn parse(call: &Call, request: ConsumerGroupHeartbeatRequest) -> Result<Heartbea
         principal: call.caller.principal.clone(),
         client_id: shortened(&call.client_id).to_owned(),
         host: format!("/{}", call.peer.ip()),
-        session_timeout: call.gateway.groups.session_timeout,
+        session_timeout: session_timeout(call, &request.group_id),
         instance: request.instance_id.as_deref().map(str::to_owned),
         rack: request.rack_id.as_deref().map(str::to_owned),
         rebalance_timeout: request.rebalance_timeout_ms.try_into().ok().map(Duration::from_millis),

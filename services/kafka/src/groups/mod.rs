@@ -75,7 +75,7 @@ pub(crate) use self::{
     listing::list_groups,
     membership::{SESSION_TIMEOUT_MS, heartbeat, join_group, leave_group, sync_group},
     names::cursor_name,
-    tenure::{Groups, run},
+    tenure::{Groups, may_see_name, run},
     topic_ids::{offset_commit, offset_fetch},
     transactional::{foreign_commit_epoch, txn_offset_commit},
 };

@@ -55,8 +55,8 @@ struct Slot {
 pub(crate) struct Groups {
     slots: [Slot; LOGS],
     pub(super) searches: Searches,
-    /// For members of KIP-848. Classic members choose their own.
-    pub(super) session_timeout: Duration,
+    /// For members of KIP-848. Classic members choose their own, and a group can have its own.
+    pub session_timeout: Duration,
 }
 
 impl Groups {
@@ -76,6 +76,10 @@ impl Groups {
             }
         }
     }
+}
+
+pub(crate) fn may_see_name(call: &Call, group: &str) -> bool {
+    user(call).may_see_name(group)
 }
 
 pub(super) fn owns(gateway: &Gateway, index: usize) -> bool {

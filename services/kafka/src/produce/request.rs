@@ -12,7 +12,9 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         ProduceRequest, ProduceResponse, TopicName,
-        produce_response::{PartitionProduceResponse, TopicProduceResponse},
+        produce_response::{
+            BatchIndexAndErrorMessage, PartitionProduceResponse, TopicProduceResponse,
+        },
     },
     protocol::StrBytes,
 };
@@ -50,6 +52,9 @@ const LOOKUPS: usize = 32;
 
 /// Failed partitions of a request that get a message. Messages are much larger than what they answer.
 const MAX_MESSAGES: usize = 256;
+
+/// Invalid records that one answer lists. Each takes about 70 bytes while the answer is being built.
+const MAX_RECORD_ERRORS: usize = 10_000;
 
 /// The first version that names topics by their ids.
 const IDS_SINCE: i16 = 13;
@@ -353,6 +358,7 @@ async fn look_up(
 async fn answer(call: Call, topics: Vec<PendingTopic>, deadline: Instant) -> ProduceResponse {
     let mut responses = Vec::with_capacity(topics.len());
     let mut messages = 0..MAX_MESSAGES;
+    let mut record_errors = 0..MAX_RECORD_ERRORS;
     for PendingTopic { name, id, partitions } in topics {
         let mut answers = Vec::with_capacity(partitions.len());
         for (index, pending) in partitions {
@@ -385,11 +391,18 @@ async fn answer(call: Call, topics: Vec<PendingTopic>, deadline: Instant) -> Pro
             let answer = answer.with_log_start_offset(if failed.forgotten { 0 } else { -1 });
             let message = messages.next().and_then(|_| failed.refusal.text());
             let answer = answer.with_error_code(failed.refusal.code()).with_error_message(message);
-            answers.push(answer.with_base_offset(-1));
+            let listed = failed.refusal.invalid_records.iter().zip(&mut record_errors);
+            let listed = listed.map(|(number, _)| record_error(*number)).collect();
+            answers.push(answer.with_record_errors(listed).with_base_offset(-1));
         }
         // Each version encodes only one of the two.
         let topic = TopicProduceResponse::default().with_name(name).with_topic_id(id);
         responses.push(topic.with_partition_responses(answers));
     }
     ProduceResponse::default().with_responses(responses)
+}
+
+/// Without a message of its own, clients report the partition's message for the record.
+fn record_error(number: i32) -> BatchIndexAndErrorMessage {
+    BatchIndexAndErrorMessage::default().with_batch_index(number)
 }

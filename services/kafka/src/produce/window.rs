@@ -255,7 +255,7 @@ impl Window {
             Kind::ProducerFenced => ResponseError::InvalidProducerEpoch,
             Kind::Invalid => ResponseError::InvalidRecord,
             // If they end a stream, they are marked as retryable.
-            Kind::NotAuthenticated | Kind::NotAllowed => ResponseError::TopicAuthorizationFailed,
+            Kind::NotAuthenticated | Kind::NotAllowed => return Some(error.clone().into()),
             _ if error.is_group_missing() => ResponseError::NotEnoughReplicas,
             _ if error.is_retryable() => return None,
             Kind::ReadOnly if self.has_switched => ResponseError::NotLeaderOrFollower,
@@ -379,6 +379,7 @@ fn in_doubt(refusal: Refusal) -> Refusal {
         _ => Refusal {
             error: ResponseError::RequestTimedOut,
             message: format!("the batch may have been appended; {}", refusal.message),
+            invalid_records: Box::default(),
             ..refusal
         },
     }

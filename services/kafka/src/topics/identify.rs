@@ -59,7 +59,7 @@ impl Topics {
             Err(refusal) if refusal.error == ResponseError::UnknownTopicOrPartition => {
                 Err(unknown_id(id))
             }
-            Err(Refusal { error, message, is_group_missing }) => {
+            Err(Refusal { error, message, is_group_missing, .. }) => {
                 let quoted = format!("{:?}", name.as_str());
                 let message = match error {
                     ResponseError::TopicAuthorizationFailed => {
