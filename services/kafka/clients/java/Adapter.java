@@ -166,6 +166,13 @@ public class Adapter {
                     var config = admin.describeConfigs(List.of(resource)).all().get().get(resource);
                     yield config.get(request.get("name").asText()).value();
                 }
+                case "settings" -> {
+                    var resource = new ConfigResource(ConfigResource.Type.TOPIC, topic);
+                    var values = new HashMap<String, String>();
+                    var config = admin.describeConfigs(List.of(resource)).all().get().get(resource);
+                    config.entries().forEach(entry -> values.put(entry.name(), entry.value()));
+                    yield values;
+                }
                 case "offset_at" -> {
                     var first = new TopicPartition(topic, 0);
                     var at = OffsetSpec.forTimestamp(request.get("timestamp").asLong());

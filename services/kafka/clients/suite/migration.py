@@ -163,7 +163,10 @@ class Migration:
 
     def expect_no_errors(self, mirror: Process) -> None:
         """MirrorMaker only logs it if a topic, a setting or an offset is refused. A stop causes errors too."""
-        refusals = re.findall(r"^\S+ (?:ERROR .*|WARN MirrorSourceConnector .*)", mirror.output(), re.MULTILINE)
+        entries = re.split(r"^\d\d:\d\d:\S+ ", mirror.output(), flags=re.MULTILINE)
+        logged = [entry for entry in entries if entry.startswith(("ERROR ", "WARN MirrorSourceConnector "))]
+        # MirrorMaker restarts its tasks in a rebalance, and a task can then find its own client closed.
+        refusals = [entry.splitlines()[0] for entry in logged if "AdminClient is closing" not in entry]
         self.trial.expect("MirrorMaker's errors", refusals, [])
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from .libraries import TIME_MS, Adapter, record
 from .page import Page
@@ -38,7 +38,11 @@ class Case:
 CASES = {
     "missing": Case(Side(), None, "the target lacks the topic"),
     "wider": Case(Side(), Side(partitions=3), "1 partitions in the source, 3 in the target"),
-    "policy": Case(Side(settings=COMPACTED), Side(), "cleanup.policy is compact in the source, delete in the target"),
+    "policy": Case(
+        Side(settings=COMPACTED),
+        Side(settings={"cleanup.policy": "delete"}),
+        "cleanup.policy is compact in the source, delete in the target",
+    ),
     "short": Case(Side(), Side("a=1 b=2"), "the target lacks the record at the source's offset 2"),
     "hole": Case(Side(), Side("a=1 c=3 c=3"), "the target lacks the record at the source's offset 1"),
     "longer": Case(Side(), Side("a=1 b=2 c=3 d=4"), "the target doesn't end with the source's last record"),
@@ -60,7 +64,9 @@ def check(trial: Trial, page: Page, java: Adapter, target: Mapping[str, object])
     for topic, case in CASES.items():
         create(java, topic, case.source, {})
         if case.target:
-            create(java, topic, case.target, target)
+            # Like MirrorMaker, this also copies the values that the source has by default.
+            settings = {**java.call("settings", topic=topic), **case.target.settings}
+            create(java, topic, replace(case.target, settings=settings), target)
     compared = page.attempt(STEP, {"--correct-groups ": "", "orders prices": " ".join(CASES)})
     trial.expect("the exit code after differences", compared.returncode, 1)
     reported = [line.split(": ", 1)[1] for line in compared.stdout.splitlines() if line.startswith("DIFFERENT")]
