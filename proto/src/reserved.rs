@@ -19,6 +19,10 @@ pub const KAFKA_LOG_PREFIX: &str = "_kafka/";
 pub const BROKERS_LOG: &str = "_kafka/brokers";
 /// Of [`BROKERS_LOG`]: an attribute with a default. The setting's name follows.
 pub const DEFAULT_ATTRIBUTE_PREFIX: &str = "kafka.default.";
+/// Of [`BROKERS_LOG`]: the time of the latest change of the defaults. It orders the changes at different sites.
+pub const DEFAULTS_CHANGED_MS: &str = "kafka.defaults-changed-ms";
+/// Of [`BROKERS_LOG`]: the principal that has last changed a default for topics. Gateways finish the change in its name.
+pub const DEFAULTS_CHANGED_BY: &str = "kafka.defaults-changed-by";
 /// The logs of Kafka's consumer groups. A number follows.
 pub const GROUPS_LOG_PREFIX: &str = "_kafka/groups/";
 /// The copies of those logs at a site that may take over. A number follows.

@@ -34,6 +34,16 @@ pub const APPLYING: &str = "kafka.applying";
 pub const COMPACTS: &str = "kafka.compacts";
 /// Of `T`, followed by a setting's name.
 pub const SETTING: &str = "kafka.config.";
+/// Of `T`: the settings that follow the cluster's defaults, separated by commas. `*` stands for all, and `-NAME` takes
+/// one out again. Absent: none.
+pub const INHERITS: &str = "kafka.inherits";
+/// Of `T`, followed by a setting's name: the default that was copied to [`SETTING`]. If the two differ, a program that
+/// doesn't know this attribute has given the topic a value of its own.
+pub const INHERITED: &str = "kafka.inherited.";
+/// Of `T`: identifies the defaults that it follows, and the copy of `T` that began to follow them.
+pub const INHERITS_FROM: &str = "kafka.inherits_from";
+/// Of `T`: the replication factor that one of Kafka's clients has declared. It changes no replica.
+pub const REPLICAS: &str = "kafka.replicas";
 /// Of `T/n`: the id of its topic.
 pub const PARTITION_OF: &str = "kafka.partition_of";
 /// Of the first few `T/n`: the version of the attributes of `T` from which the topic's settings were saved here.

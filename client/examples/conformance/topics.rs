@@ -75,14 +75,15 @@ async fn create(
     with_defaults: bool,
 ) -> Result<(), TopicError> {
     let topics = client.topics();
-    let mut settings = match with_defaults {
-        true => topics.defaults().await?.for_topics().clone(),
-        false => Settings::default(),
-    };
+    let mut settings = Settings::default();
     if is_table {
         settings.set("cleanup.policy", "compact")?;
     }
-    topics.create(&Topic::new(name, partitions, settings)).await
+    let topic = match with_defaults {
+        true => Topic::inheriting(name, partitions, settings, &topics.defaults().await?),
+        false => Topic::new(name, partitions, settings),
+    };
+    topics.create(&topic).await
 }
 
 /// Sends each record with the text before its colon as the key, without waiting for each answer.

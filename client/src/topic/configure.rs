@@ -1,14 +1,12 @@
-//! Changing a topic's settings, and giving its logs the limits that follow from them.
-
-use std::sync::atomic::{AtomicBool, Ordering};
+//! Changing a topic's settings.
 
 use super::{
-    Difference, Pending, Topic, TopicError, Topics, cleanup,
-    definition::stored_settings,
+    Defaults, Difference, Pending, Topic, TopicError, Topics,
+    apply::{Cause, apply},
     limits::{self, Limits},
     logs,
     permission::Action,
-    settings::{POLICY, Settings, invalid},
+    settings::{DEFINITIONS, POLICY, invalid},
 };
 
 /// What is done to one setting.
@@ -43,35 +41,57 @@ pub struct Change {
 }
 
 impl Change {
-    /// The topic after the change.
-    fn applied_to(&self, topic: &Topic) -> Result<Topic, TopicError> {
-        let mut settings = if self.replaces { Settings::default() } else { topic.settings.clone() };
+    /// The topic after the change. With `defaults`, the settings that it resets follow them.
+    pub(super) fn applied_to(
+        &self,
+        topic: &Topic,
+        defaults: Option<&Defaults>,
+    ) -> Result<Topic, TopicError> {
+        let mut changed = topic.clone();
+        let reset = |changed: &mut Topic, name: &str| {
+            let is_fixed = name == POLICY && topic.is_foreign_table();
+            changed.disinherit(name);
+            changed.settings.reset(name)?;
+            if let Some(defaults) = defaults.filter(|_| !is_fixed) {
+                changed.adopt(defaults);
+                changed.inherit(name, defaults);
+            }
+            Ok::<(), TopicError>(())
+        };
+        if self.replaces {
+            DEFINITIONS.iter().try_for_each(|(name, ..)| reset(&mut changed, name))?;
+        }
         for Edit { name, operation } in &self.edits {
+            changed.disinherit(name);
             match operation {
-                Operation::Set(value) => settings.set(name, value),
-                Operation::Reset => settings.reset(name),
-                Operation::Append(items) => settings.append(name, items),
-                Operation::Subtract(items) => settings.subtract(name, items),
+                Operation::Set(value) => changed.settings.set(name, value),
+                Operation::Reset => reset(&mut changed, name),
+                Operation::Append(items) => changed.settings.append(name, items),
+                Operation::Subtract(items) => changed.settings.subtract(name, items),
             }?;
         }
-        if topic.is_foreign_table() {
-            if settings.given(POLICY).is_some_and(|policy| policy != "compact") {
-                return Err(invalid(format!(
-                    "{POLICY} must stay compact, because the topic was created as a table, whose \
-                     users rely on its rows; create another topic"
-                )));
-            }
-            settings.set_policy("compact");
-        }
-        settings.check()?;
-        let compacts = topic.compacts || !topic.is_table() && settings.compacts();
-        let mut changed = Topic { settings, compacts, ..topic.clone() };
         // Naming a setting applies it even if the first log has it already, because the others may not.
-        changed.applying |= self.edits.iter().any(|edit| limits::depend_on(topic, &edit.name))
-            || changed.awaits_policy()
-            || Limits::wanted(&changed, &topic.log) != Limits::wanted(topic, &topic.log);
-        Ok(changed)
+        changed.applying |= self.edits.iter().any(|edit| limits::depend_on(topic, &edit.name));
+        settle(topic, changed)
     }
+}
+
+/// Checks the new settings in `changed`, and notes whether they have to be applied to the logs.
+pub(super) fn settle(topic: &Topic, mut changed: Topic) -> Result<Topic, TopicError> {
+    if topic.is_foreign_table() {
+        if changed.settings.given(POLICY).is_some_and(|policy| policy != "compact") {
+            return Err(invalid(format!(
+                "{POLICY} must stay compact, because the topic was created as a table, whose \
+                 users rely on its rows; create another topic"
+            )));
+        }
+        changed.settings.set_policy("compact");
+    }
+    changed.settings.check()?;
+    changed.compacts |= !topic.is_table() && changed.settings.compacts();
+    changed.applying |= changed.awaits_policy()
+        || Limits::wanted(&changed, &topic.log) != Limits::wanted(topic, &topic.log);
+    Ok(changed)
 }
 
 impl Topics {
@@ -83,17 +103,54 @@ impl Topics {
     /// is also the answer if the change would give all partitions a retention that it doesn't name,
     /// and in which they [differ](Self::differences). After any other error, repeat the call.
     pub fn configure<'a>(&'a self, name: &'a str, change: &'a Change) -> Pending<'a, ()> {
+        self.change(name, change, None)
+    }
+
+    /// Like [`Self::configure`], but the settings that the change resets follow the cluster's defaults from then on.
+    ///
+    /// # Errors
+    /// The same as [`Self::configure`].
+    pub fn configure_inheriting<'a>(
+        &'a self,
+        name: &'a str,
+        change: &'a Change,
+        defaults: &'a Defaults,
+    ) -> Pending<'a, ()> {
+        self.change(name, change, Some(defaults))
+    }
+
+    /// Changes the topic's [declared replication factor](Topic::replicas).
+    ///
+    /// # Errors
+    /// [`TopicError::Unknown`], or a step has failed. The call may be repeated.
+    pub fn declare_replicas<'a>(&'a self, name: &'a str, replicas: u32) -> Pending<'a, ()> {
+        Box::pin(async move {
+            loop {
+                let topic = logs::find(&self.client, name).await?.with_replicas(Some(replicas));
+                if self.dry_run {
+                    return Ok(self.check(Action::Configure, name, 0).await?);
+                }
+                if logs::store(&self.client, &topic).await?.is_some() {
+                    return Ok(());
+                }
+            }
+        })
+    }
+
+    fn change<'a>(
+        &'a self,
+        name: &'a str,
+        change: &'a Change,
+        defaults: Option<&'a Defaults>,
+    ) -> Pending<'a, ()> {
         Box::pin(async move {
             loop {
                 let topic = logs::find(&self.client, name).await?;
-                let changed = change.applied_to(&topic)?;
+                let changed = change.applied_to(&topic, defaults)?;
                 if changed.applying {
                     self.check(Action::Configure, name, changed.partitions - 1).await?;
                     if let Some(difference) = self.unnamed_difference(&topic, change).await {
-                        // Another change may have begun since the topic was read.
-                        if logs::find(&self.client, name).await?.log.attributes
-                            != topic.log.attributes
-                        {
+                        if self.has_changed(&topic).await? {
                             continue;
                         }
                         return Err(spreads(name, &difference));
@@ -104,13 +161,18 @@ impl Topics {
                 }
                 if let Some(stored) = logs::store(&self.client, &changed).await? {
                     if changed.applying {
-                        apply(self, stored).await?;
+                        apply(self, stored, Cause::Request).await?;
                     }
                     self.save_settings(&changed).await;
                     return Ok(());
                 }
             }
         })
+    }
+
+    /// Whether another change has begun since the topic was read.
+    pub(super) async fn has_changed(&self, topic: &Topic) -> Result<bool, TopicError> {
+        Ok(logs::find(&self.client, topic.name()).await?.log.attributes != topic.log.attributes)
     }
 
     /// A retention of partition 0 that the change would give to other partitions without naming it.
@@ -132,46 +194,10 @@ fn spreads(name: &str, difference: &Difference) -> TopicError {
     ))
 }
 
-/// Gives all logs the limits of the stored settings. If another request changes those meanwhile, the writes of the two
-/// can arrive in any order, so each begins again until its settings were the stored ones throughout.
-async fn apply(topics: &Topics, mut topic: Topic) -> Result<(), TopicError> {
-    let client = &topics.client;
-    loop {
-        let any_lost = &AtomicBool::new(false);
-        let any_deferred = &AtomicBool::new(false);
-        let wanted = &topic;
-        let limit_unless_lost = |index| async move {
-            match topics.partition(wanted, index).await {
-                Err(TopicError::Lost { .. }) => any_lost.store(true, Ordering::Relaxed),
-                log => {
-                    let has_policy = cleanup::limit(client, wanted, &log?, false).await?;
-                    any_deferred.fetch_or(!has_policy, Ordering::Relaxed);
-                }
-            }
-            Ok(())
-        };
-        // The first log is last, because its limits are reported as the topic's.
-        logs::for_partitions(1..topic.partitions, limit_unless_lost).await?;
-        let first = topics.partition(&topic, 0).await?;
-        cleanup::limit(client, &topic, &first, any_deferred.load(Ordering::Relaxed)).await?;
-        // A lost partition may be restored with its earlier limits.
-        topic.applying = any_lost.load(Ordering::Relaxed);
-        if logs::store(client, &topic).await?.is_some() {
-            return Ok(());
-        }
-        let newer = logs::find(client, topic.name()).await?;
-        if newer.log.incarnation != topic.log.incarnation {
-            return Err(TopicError::unknown(topic.name()));
-        }
-        // The first log's limits may be this request's outdated ones.
-        let settings = stored_settings(&newer.log);
-        topic = Topic { settings, ..newer };
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::topic::Settings;
 
     #[test]
     fn a_change_is_checked_as_a_whole_and_touches_the_logs_only_if_it_concerns_them() {
@@ -206,7 +232,7 @@ mod tests {
             (&foreign, false, vec![edit(POLICY, Operation::Append("delete".into()))], None),
         ] {
             let change = Change { replaces, edits };
-            let changed = change.applied_to(topic).map(|changed| changed.applying);
+            let changed = change.applied_to(topic, None).map(|changed| changed.applying);
             assert!(matches!(changed, Ok(_) | Err(TopicError::InvalidSetting(_))));
             assert_eq!(changed.ok(), applying, "{:?}", change.edits);
         }

@@ -1,16 +1,17 @@
-//! The cluster's defaults for new topics: the settings of Kafka's brokers that can be changed.
+//! The cluster's defaults for topics: the settings of Kafka's brokers that can be changed.
 //!
-//! They may delete records, so they apply only to a topic whose creator has asked for them.
+//! They may delete records, so they apply only to a topic for which a caller has asked for them.
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::BoxFuture;
 use quorate_proto::reserved::{BROKERS_LOG, DEFAULT_ATTRIBUTE_PREFIX};
 
 use super::{
     Change, Edit, MAX_PARTITIONS, Operation, Pending, Settings, TopicError, Topics, logs,
     settings::{self, DEFINITIONS, Definition, Kind, invalid},
 };
-use crate::{LogInfo, attributes_of};
+use crate::{Consistency, LogInfo, attributes_of};
 
 const AUTO_CREATE: &str = "auto.create.topics.enable";
 const PARTITIONS: &str = "num.partitions";
@@ -25,22 +26,49 @@ const OWN: &[Definition] = &[
 
 /// A broker's name for the default of a topic's setting, and the topic's name for it.
 const FOR_TOPICS: &[(&str, &str)] = &[
+    ("compression.gzip.level", "compression.gzip.level"),
+    ("compression.lz4.level", "compression.lz4.level"),
     ("compression.type", settings::COMPRESSION_TYPE),
+    ("compression.zstd.level", "compression.zstd.level"),
     ("log.cleaner.delete.retention.ms", settings::DELETE_RETENTION_MS),
     ("log.cleaner.max.compaction.lag.ms", settings::MAX_COMPACTION_LAG_MS),
+    ("log.cleaner.min.cleanable.ratio", "min.cleanable.dirty.ratio"),
     ("log.cleaner.min.compaction.lag.ms", settings::MIN_COMPACTION_LAG_MS),
     ("log.cleanup.policy", settings::POLICY),
+    ("log.flush.interval.messages", "flush.messages"),
+    ("log.flush.interval.ms", "flush.ms"),
+    ("log.index.interval.bytes", "index.interval.bytes"),
+    ("log.index.size.max.bytes", "segment.index.bytes"),
+    ("log.local.retention.bytes", "local.retention.bytes"),
+    ("log.local.retention.ms", "local.retention.ms"),
+    ("log.message.downconversion.enable", settings::DOWNCONVERSION),
+    ("log.message.format.version", settings::FORMAT_VERSION),
     ("log.message.timestamp.after.max.ms", settings::TIMESTAMP_AFTER_MAX_MS),
     ("log.message.timestamp.before.max.ms", settings::TIMESTAMP_BEFORE_MAX_MS),
+    ("log.message.timestamp.difference.max.ms", settings::TIMESTAMP_DIFFERENCE_MAX_MS),
     ("log.message.timestamp.type", settings::TIMESTAMP_TYPE),
+    ("log.preallocate", "preallocate"),
+    ("log.remote.copy.lag.bytes", "remote.copy.lag.bytes"),
+    ("log.remote.copy.lag.ms", "remote.copy.lag.ms"),
     ("log.retention.bytes", settings::RETENTION_BYTES),
     ("log.retention.ms", settings::RETENTION_MS),
+    ("log.roll.jitter.ms", "segment.jitter.ms"),
     ("log.roll.ms", settings::SEGMENT_MS),
     ("log.segment.bytes", settings::SEGMENT_BYTES),
+    ("log.segment.delete.delay.ms", "file.delete.delay.ms"),
     ("max.decompressed.message.bytes", settings::MAX_DECOMPRESSED_BYTES),
     ("message.max.bytes", settings::MAX_MESSAGE_BYTES),
-    ("min.insync.replicas", "min.insync.replicas"),
+    ("min.insync.replicas", settings::MIN_INSYNC_REPLICAS),
+    ("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
+
+/// How long [`Topics::visible_defaults`] may delay an answer that is complete without them.
+const VISIBLE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The topics' names of the settings that can have a default.
+pub(super) fn inheritable() -> impl Iterator<Item = &'static str> {
+    FOR_TOPICS.iter().map(|(_, of_topic)| *of_topic)
+}
 
 /// A setting, from [`Defaults::describe`].
 #[derive(Clone, Debug)]
@@ -52,8 +80,10 @@ pub struct DescribedDefault {
     pub kind: Kind,
     /// Its value unless it is given one.
     pub default: &'static str,
-    /// The real value, if it was given one.
+    /// Its value, if it was given one.
     pub given: Option<String>,
+    /// The topics' name for it, if they have it.
+    pub of_topic: Option<&'static str>,
 }
 
 /// The settings that were given a value for all brokers; from [`Topics::defaults`]. Each value is valid.
@@ -61,9 +91,18 @@ pub struct DescribedDefault {
 pub struct Defaults {
     own: BTreeMap<&'static str, String>,
     for_topics: Settings,
+    /// Identifies the log that stores them. It is empty without one.
+    id: String,
 }
 
 fn unknown(name: &str) -> TopicError {
+    // Kafka reads the names with other units only from its file.
+    let stem = name.strip_suffix(".hours").or(name.strip_suffix(".minutes"));
+    if let Some(in_ms) = stem.map(|stem| format!("{stem}.ms"))
+        && Defaults::is_for_topics(&in_ms)
+    {
+        return invalid(format!("the brokers' {name} can't be changed; set {in_ms} instead"));
+    }
     let own = OWN.iter().map(|(name, ..)| *name);
     let known: Vec<_> = own.chain(FOR_TOPICS.iter().map(|(name, _)| *name)).collect();
     invalid(format!("the brokers' {name:.100} can't be changed; these can: {}", known.join(", ")))
@@ -87,13 +126,13 @@ fn parse_own((name, kind, _): &Definition, value: &str) -> Result<String, TopicE
 }
 
 impl Topics {
-    /// Returns the defaults that Kafka's gateways give new topics. [`Self::create`] doesn't apply them by itself.
+    /// Returns the defaults that the topics of Kafka's clients follow. Other topics get them only on request:
     ///
     /// ```no_run
-    /// # use quorate_client::topic::{Topic, TopicError, Topics};
+    /// # use quorate_client::topic::{Settings, Topic, TopicError, Topics};
     /// # async fn create(topics: Topics) -> Result<(), TopicError> {
     /// let defaults = topics.defaults().await?;
-    /// topics.create(&Topic::new("orders", defaults.partitions(), defaults.for_topics().clone())).await
+    /// topics.create(&Topic::inheriting("orders", defaults.partitions(), Settings::default(), &defaults)).await
     /// # }
     /// ```
     ///
@@ -105,6 +144,18 @@ impl Topics {
             Ok(log.map(|log| Defaults::of(&log).0).unwrap_or_default())
         })
     }
+
+    /// The defaults as any replica has them, for a description. `None` if there are none, if the caller may not see
+    /// them, or if no replica answers within two seconds.
+    pub fn visible_defaults(&self) -> BoxFuture<'_, Option<Defaults>> {
+        Box::pin(async move {
+            // A listing leaves out what the caller may not see, so the nodes count no refusal.
+            let client = self.client.with_timeout(VISIBLE_TIMEOUT);
+            let any = Consistency::eventual();
+            let page = client.list_available_logs(BROKERS_LOG, 1, None, &any).await.ok()?;
+            page.logs.iter().find(|log| log.name == BROKERS_LOG).map(|log| Defaults::of(log).0)
+        })
+    }
 }
 
 impl Defaults {
@@ -113,9 +164,27 @@ impl Defaults {
     #[must_use]
     pub fn of(brokers: &LogInfo) -> (Self, Vec<TopicError>) {
         let (attributes, _) = attributes_of(brokers);
-        Self::stored(attributes.iter().filter_map(|(name, value)| {
+        let (defaults, ignored) = Self::stored(attributes.iter().filter_map(|(name, value)| {
             Some((name.strip_prefix(DEFAULT_ATTRIBUTE_PREFIX)?, value.as_str()))
-        }))
+        }));
+        let id = format!("{}-{}", brokers.created_ms, brokers.incarnation);
+        (Self { id, ..defaults }, ignored)
+    }
+
+    /// Whether the brokers' setting of this name is a default that topics follow.
+    #[must_use]
+    pub fn is_for_topics(name: &str) -> bool {
+        FOR_TOPICS.iter().any(|(known, _)| *known == name)
+    }
+
+    /// The brokers' name for the default of a topic's setting.
+    #[must_use]
+    pub fn name_for(setting: &str) -> Option<&'static str> {
+        FOR_TOPICS.iter().find(|(_, of_topic)| *of_topic == setting).map(|(name, _)| *name)
+    }
+
+    pub(super) fn id(&self) -> &str {
+        &self.id
     }
 
     fn stored<'a, 'b>(stored: impl Iterator<Item = (&'a str, &'b str)>) -> (Self, Vec<TopicError>) {
@@ -138,20 +207,19 @@ impl Defaults {
         own.chain(for_topics)
     }
 
-    /// Every setting, with its real value.
+    /// Every setting.
     pub fn describe(&self) -> Vec<DescribedDefault> {
-        let real = self.for_topics.clone().real();
         let own = OWN.iter().map(|&(name, kind, default)| {
             let given = self.own.get(name).cloned();
-            DescribedDefault { name, kind, default, given }
+            DescribedDefault { name, kind, default, given, of_topic: None }
         });
         let for_topics = DEFINITIONS.iter().filter_map(|&(setting, kind, default)| {
-            let (name, _) = FOR_TOPICS.iter().find(|(_, of_topic)| *of_topic == setting)?;
             Some(DescribedDefault {
-                name,
+                name: Self::name_for(setting)?,
+                of_topic: Some(setting),
                 kind,
                 default,
-                given: real.given(setting).map(str::to_owned),
+                given: self.for_topics.given(setting).map(str::to_owned),
             })
         });
         own.chain(for_topics).collect()
@@ -162,7 +230,10 @@ impl Defaults {
     /// # Errors
     /// [`TopicError::InvalidSetting`]
     pub fn changed(&self, change: &Change) -> Result<Self, TopicError> {
-        let mut changed = if change.replaces { Self::default() } else { self.clone() };
+        let mut changed = match change.replaces {
+            true => Self { id: self.id.clone(), ..Self::default() },
+            false => self.clone(),
+        };
         for Edit { name, operation } in &change.edits {
             changed.edit(name, operation)?;
         }
@@ -213,26 +284,9 @@ impl Defaults {
         Duration::from_secs(60 * self.own_value::<u64>(OFFSETS_RETENTION_MINUTES))
     }
 
-    /// The settings with which a new topic begins.
+    /// The defaults for topics' settings, under the topics' names.
     pub fn for_topics(&self) -> &Settings {
         &self.for_topics
-    }
-
-    /// Makes a change of a topic give these defaults to the settings that it resets.
-    pub fn fill_in(&self, change: &mut Change) {
-        let set = |value: &str| Operation::Set(value.to_owned());
-        for edit in change.edits.iter_mut().filter(|edit| edit.operation == Operation::Reset) {
-            if let Some(value) = self.for_topics.given(&edit.name) {
-                edit.operation = set(value);
-            }
-        }
-        if change.replaces {
-            let edit =
-                |(name, value): (&str, &str)| Edit { name: name.into(), operation: set(value) };
-            let mut edits: Vec<_> = self.for_topics.iter().map(edit).collect();
-            edits.append(&mut change.edits);
-            change.edits = edits;
-        }
     }
 }
 
@@ -269,7 +323,8 @@ mod tests {
             (PARTITIONS, "10001", "from 1 to 10000"),
             (AUTO_CREATE, "yes", "true or false"),
             ("log.retention.ms", "-2", "a whole number"),
-            ("log.retention.hours", "1", "log.retention.ms"),
+            ("log.retention.hours", "1", "set log.retention.ms instead"),
+            ("num.io.threads", "1", "these can: auto.create"),
         ] {
             let message = with(name, value).unwrap_err().to_string();
             assert!(message.contains(words), "{message}");

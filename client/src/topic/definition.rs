@@ -2,12 +2,14 @@
 
 use quorate_proto::topics::{
     APPLYING, COMPACTS, CREATED, CREATING, DELETING, ID, MAX_NAME_BYTES, MAX_PARTITIONS, Mark,
-    PARTITION_OF, PARTITIONS, SETTING, attribute, is_topic_name, log_name, partition_count,
+    PARTITION_OF, PARTITIONS, REPLICAS, SETTING, attribute, is_topic_name, log_name,
+    partition_count,
 };
 use uuid::Uuid;
 
 use super::{
     Settings, TopicError,
+    inheritance::Inheritance,
     limits::{self, Limits},
     partition_for,
 };
@@ -97,8 +99,11 @@ pub struct Topic {
     pub applying: bool,
     /// The settings decide how the logs of its tables are trimmed.
     pub(super) compacts: bool,
-    /// What the topic is meant to have. Unless a change is being applied, that is the log's own retention.
+    /// What the topic is meant to have, whether declared or [inherited](Self::inherits). Unless a change is being
+    /// applied, that is the log's own retention.
     pub settings: Settings,
+    pub(super) inheritance: Inheritance,
+    pub(super) replicas: Option<u32>,
 }
 
 impl Topic {
@@ -118,7 +123,15 @@ impl Topic {
             applying: false,
             compacts,
             settings,
+            inheritance: Inheritance::default(),
+            replicas: None,
         }
+    }
+
+    /// The same topic with this [declared replication factor](Self::replicas).
+    #[must_use]
+    pub fn with_replicas(self, replicas: Option<u32>) -> Self {
+        Self { replicas, ..self }
     }
 
     /// The topic that begins with this log.
@@ -139,7 +152,11 @@ impl Topic {
             attributes.get(CREATED).map_or(1, |count| count.parse().unwrap_or(partitions));
         let settings = stored_settings(&log);
         let compacts = follows_settings(&log);
+        let inheritance = Inheritance::of(&log);
+        let replicas = attributes.get(REPLICAS).and_then(|count| count.parse().ok());
         let mut topic = Self {
+            inheritance,
+            replicas: replicas.filter(|count| *count > 0),
             log,
             id,
             partitions,
@@ -171,10 +188,20 @@ impl Topic {
         partition_for(key, self.partitions)
     }
 
-    /// The settings as the first log has them, also while a change is being applied, with their
-    /// [real](Settings::real) values.
+    /// The replication factor that one of Kafka's clients has declared. The cluster replicates all topics alike.
+    pub fn replicas(&self) -> Option<u32> {
+        self.replicas
+    }
+
+    /// The settings as the first log has them, also while a change is being applied, with the values that were declared
+    /// or inherited.
+    pub fn stated_settings(&self) -> Settings {
+        limits::in_effect(self)
+    }
+
+    /// The same settings with their [real](Settings::real) values.
     pub fn settings_in_effect(&self) -> Settings {
-        limits::in_effect(self).real()
+        self.stated_settings().real()
     }
 
     /// Whether the partitions are tables.
@@ -219,6 +246,7 @@ impl Topic {
             (ID, self.id.map(|id| id.to_string())),
             (PARTITIONS, Some(self.partitions.to_string())),
             (CREATED, (self.created > 1).then(|| self.created.to_string())),
+            (REPLICAS, self.replicas.map(|count| count.to_string())),
             (CREATING, flag(self.creating)),
             (DELETING, flag(self.deleting)),
             (APPLYING, flag(self.applying)),
@@ -232,6 +260,7 @@ impl Topic {
         }
         let settings = self.settings.iter();
         attributes.extend(settings.map(|(name, value)| (format!("{SETTING}{name}"), value.into())));
+        self.inheritance.store_in(&mut attributes);
         attributes
     }
 }

@@ -9,9 +9,10 @@ use futures::future::BoxFuture;
 use super::{
     Partition, Topic, Topics,
     definition::stored_settings,
-    limits,
+    limits, logs,
     settings::{RETENTION_BYTES, RETENTION_MS, Settings},
 };
+use crate::Consistency;
 
 /// How long a comparison waits for a partition whose group may be down.
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -85,5 +86,22 @@ impl Topics {
             let quick = self.client.with_timeout(TIMEOUT.min(self.client.timeout())).topics();
             topic.differences(&quick.partitions(topic).await)
         })
+    }
+
+    /// Like [`Self::differences`], but a partition that is down counts as a remaining replica knows it.
+    pub(super) async fn last_known_differences(&self, topic: &Topic) -> Vec<Difference> {
+        let quick = &self.client.with_timeout(TIMEOUT.min(self.client.timeout()));
+        let recall = |index| async move {
+            let log = match quick.topics().inspect(topic, index).await {
+                Err(error) if error.is_outage() => {
+                    let described =
+                        quick.describe_log(&topic.log_name(index), &Consistency::eventual()).await;
+                    described.map(|(log, _)| log).map_err(|_| error)
+                }
+                log => log,
+            };
+            Partition { index, log }
+        };
+        topic.differences(&logs::read_each(topic.partitions, recall).await)
     }
 }

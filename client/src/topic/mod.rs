@@ -25,9 +25,11 @@
 //! | `definition`, `error` | what the attributes of a topic's logs mean; why a call fails |
 //! | [`settings`], `limits` | the settings; the retention that they give a log |
 //! | `defaults`, `differences`, `saved` | the cluster's defaults; partitions with another retention; copies of the settings |
+//! | `inheritance`, `follow` | which settings follow the defaults; carrying a change of those to a topic |
+//! | `deviations` | where a setting's effect differs from its value |
 //! | `logs`, `permission` | the steps on single logs; asking what the caller may do |
 //! | `find`, `list`, `lag` | reading topics, their partitions and their consumer groups |
-//! | `create`, `configure`, `delete` | changing topics |
+//! | `create`, `configure`, `apply`, `delete` | changing topics |
 //! | `missing` | whether a missing partition is lost, or has yet to be created |
 //! | `producer`, `append`, `assignment`, `available` | producing by key; the single calls of workers; their lookup |
 //! | `partitioner`, `keys` | where a key is sent; where its rows are |
@@ -36,6 +38,7 @@
 //! | `growth` | the earlier numbers of partitions, for appends that are repeated |
 
 mod append;
+mod apply;
 mod assignment;
 mod available;
 mod cleanup;
@@ -44,10 +47,13 @@ mod create;
 mod defaults;
 mod definition;
 mod delete;
+mod deviations;
 mod differences;
 mod error;
 mod find;
+mod follow;
 mod growth;
+mod inheritance;
 mod keys;
 mod lag;
 mod limits;
@@ -74,6 +80,7 @@ pub use configure::{Change, Edit, Operation};
 pub use create::Grown;
 pub use defaults::{Defaults, DescribedDefault};
 pub use definition::{Topic, check_count, check_index, check_name};
+pub use deviations::{Deviation, Durability};
 pub use differences::Difference;
 pub use error::{TopicError, Unanswered};
 pub use find::Partition;

@@ -16,6 +16,8 @@ pub const MAX_COMPACTION_LAG_MS: &str = "max.compaction.lag.ms";
 pub const MAX_DECOMPRESSED_BYTES: &str = "max.decompressed.message.bytes";
 /// The largest batch that Kafka's producers may send.
 pub const MAX_MESSAGE_BYTES: &str = "max.message.bytes";
+/// The number of replicas that must have a record before it is acknowledged.
+pub const MIN_INSYNC_REPLICAS: &str = "min.insync.replicas";
 /// The shortest time for which a record stays uncompacted.
 pub const MIN_COMPACTION_LAG_MS: &str = "min.compaction.lag.ms";
 /// The size up to which each partition keeps records.
@@ -30,8 +32,13 @@ pub const SEGMENT_MS: &str = "segment.ms";
 pub const TIMESTAMP_AFTER_MAX_MS: &str = "message.timestamp.after.max.ms";
 /// How far in the past it may be.
 pub const TIMESTAMP_BEFORE_MAX_MS: &str = "message.timestamp.before.max.ms";
+/// Kafka 3's bound for both directions. It applies to each that has no bound of its own.
+pub const TIMESTAMP_DIFFERENCE_MAX_MS: &str = "message.timestamp.difference.max.ms";
 /// Whether Kafka's consumers get the producer's time or the leader's.
 pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
+
+pub(super) const DOWNCONVERSION: &str = "message.downconversion.enable";
+pub(super) const FORMAT_VERSION: &str = "message.format.version";
 
 /// All settings together have to fit into a log's attributes.
 const MAX_VALUE_BYTES: usize = 1024;
@@ -43,7 +50,7 @@ const UNLIMITED: &str = "9223372036854775807";
 pub enum Kind {
     /// `true` or `false`.
     Boolean,
-    /// One of these words.
+    /// One of these words. If there are none, a version of Kafka, such as `2.8-IV1`.
     OneOf(&'static [&'static str]),
     /// The least and the greatest.
     Int(i64, i64),
@@ -58,8 +65,9 @@ pub enum Kind {
 /// A setting's name, kind and default.
 pub type Definition = (&'static str, Kind, &'static str);
 
-/// Those of Apache Kafka 4.4. Four defaults differ, because they describe what happens here: records don't expire,
-/// timestamps may be in the future, a record has at most 1 MiB, and compaction doesn't wait for a ratio.
+/// Those of Apache Kafka 2.8 to 4.4, each with the widest range that one of these versions allows. Five defaults differ,
+/// because they describe what happens here: records don't expire, timestamps may be in the future, a record has at most
+/// 10 MiB, compaction doesn't wait for a ratio, and nothing is converted to old formats.
 pub const DEFINITIONS: &[Definition] = &[
     (POLICY, Kind::List(&["compact", "delete"]), "delete"),
     ("compression.gzip.level", Kind::Int(-1, 9), "-1"),
@@ -73,7 +81,7 @@ pub const DEFINITIONS: &[Definition] = &[
     (DELETE_RETENTION_MS, Kind::Long(0), "86400000"),
     ("errors.deadletterqueue.group.enable", Kind::Boolean, "false"),
     ("file.delete.delay.ms", Kind::Long(0), "60000"),
-    ("flush.messages", Kind::Long(1), UNLIMITED),
+    ("flush.messages", Kind::Long(0), UNLIMITED),
     ("flush.ms", Kind::Long(0), UNLIMITED),
     ("follower.replication.throttled.replicas", Kind::List(&[]), ""),
     ("index.interval.bytes", Kind::Int(0, INT_MAX), "4096"),
@@ -81,14 +89,17 @@ pub const DEFINITIONS: &[Definition] = &[
     ("local.retention.bytes", Kind::Long(-2), "-2"),
     ("local.retention.ms", Kind::Long(-2), "-2"),
     (MAX_COMPACTION_LAG_MS, Kind::Long(1), UNLIMITED),
-    (MAX_DECOMPRESSED_BYTES, Kind::Int(1, 2_147_483_639), "1048576"),
+    (MAX_DECOMPRESSED_BYTES, Kind::Int(1, 2_147_483_639), "10485760"),
     (MAX_MESSAGE_BYTES, Kind::Int(0, INT_MAX), "1048588"),
+    (DOWNCONVERSION, Kind::Boolean, "false"),
+    (FORMAT_VERSION, Kind::OneOf(&[]), "3.0-IV1"),
     (TIMESTAMP_AFTER_MAX_MS, Kind::Long(0), UNLIMITED),
     (TIMESTAMP_BEFORE_MAX_MS, Kind::Long(0), UNLIMITED),
+    (TIMESTAMP_DIFFERENCE_MAX_MS, Kind::Long(0), UNLIMITED),
     (TIMESTAMP_TYPE, Kind::OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime"),
     ("min.cleanable.dirty.ratio", Kind::Ratio, "0.0"),
     (MIN_COMPACTION_LAG_MS, Kind::Long(0), "0"),
-    ("min.insync.replicas", Kind::Int(1, INT_MAX), "1"),
+    (MIN_INSYNC_REPLICAS, Kind::Int(1, INT_MAX), "1"),
     ("preallocate", Kind::Boolean, "false"),
     ("remote.copy.lag.bytes", Kind::Long(-1), "-1"),
     ("remote.copy.lag.ms", Kind::Long(-1), "0"),
@@ -97,29 +108,19 @@ pub const DEFINITIONS: &[Definition] = &[
     ("remote.storage.enable", Kind::Boolean, "false"),
     (RETENTION_BYTES, Kind::Long(i64::MIN), "-1"),
     (RETENTION_MS, Kind::Long(-1), "-1"),
-    (SEGMENT_BYTES, Kind::Int(1 << 20, INT_MAX), "1073741824"),
-    ("segment.index.bytes", Kind::Int(4, INT_MAX), "10485760"),
+    (SEGMENT_BYTES, Kind::Int(14, INT_MAX), "1073741824"),
+    ("segment.index.bytes", Kind::Int(0, INT_MAX), "10485760"),
     ("segment.jitter.ms", Kind::Long(0), "0"),
     (SEGMENT_MS, Kind::Long(1), "604800000"),
     ("unclean.leader.election.enable", Kind::Boolean, "false"),
 ];
 
-/// These behave like their defaults, whatever they are set to.
-const FIXED: &[&str] = &[
-    "compression.gzip.level",
-    "compression.lz4.level",
-    "compression.zstd.level",
-    "errors.deadletterqueue.group.enable",
-    "follower.replication.throttled.replicas",
-    "leader.replication.throttled.replicas",
-    "min.cleanable.dirty.ratio",
-    "min.insync.replicas",
-    "remote.storage.enable",
-    "unclean.leader.election.enable",
-];
-
-/// These can't raise the limit on a record's size, which their defaults describe.
-const AT_MOST_DEFAULT: &[&str] = &[MAX_DECOMPRESSED_BYTES, MAX_MESSAGE_BYTES];
+/// Whether Kafka 4 has dropped this setting. Lists leave it out unless it was given a value, because a tool that copies
+/// all settings to such a Kafka would be refused.
+#[must_use]
+pub fn is_obsolete(name: &str) -> bool {
+    [DOWNCONVERSION, FORMAT_VERSION, TIMESTAMP_DIFFERENCE_MAX_MS].contains(&name)
+}
 
 pub(super) fn invalid(message: impl Into<String>) -> TopicError {
     TopicError::InvalidSetting(message.into())
@@ -134,6 +135,13 @@ fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
+/// Whether the text is two or more numbers with dots between them, perhaps followed by `-IV` and a number.
+fn is_version(text: &str) -> bool {
+    let is_number = |part: &str| !part.is_empty() && part.bytes().all(|byte| byte.is_ascii_digit());
+    let (release, step) = text.split_once("-IV").unwrap_or((text, "0"));
+    release.contains('.') && release.split('.').all(is_number) && is_number(step)
+}
+
 impl Kind {
     /// The value in its usual spelling, or what it should have been.
     fn parse(self, value: &str) -> Result<String, String> {
@@ -144,6 +152,8 @@ impl Kind {
         match self {
             _ if value.len() > MAX_VALUE_BYTES => Err(format!("at most {MAX_VALUE_BYTES} bytes")),
             Self::Boolean => Self::OneOf(&["true", "false"]).parse(&value.to_ascii_lowercase()),
+            Self::OneOf([]) if is_version(value) => Ok(value.to_owned()),
+            Self::OneOf([]) => Err("a version of Kafka, such as 3.0-IV1".to_owned()),
             Self::OneOf(words) if words.contains(&value) => Ok(value.to_owned()),
             Self::OneOf(words) => Err(format!("one of {}", words.join(", "))),
             Self::Int(least, most) => number(least, most),
@@ -212,6 +222,14 @@ impl Settings {
         items(self.value(POLICY)).any(|item| item == "delete")
     }
 
+    /// The bound that applies for [`TIMESTAMP_BEFORE_MAX_MS`] or [`TIMESTAMP_AFTER_MAX_MS`], by Kafka 3's rule.
+    pub fn timestamp_bound_ms(&self, name: &str) -> i64 {
+        match self.number(name) {
+            i64::MAX => self.number(TIMESTAMP_DIFFERENCE_MAX_MS),
+            own => own,
+        }
+    }
+
     /// Sets a value, or fails if the name or the value is invalid.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), TopicError> {
         let (name, kind, _) = define(name)?;
@@ -224,8 +242,14 @@ impl Settings {
 
     /// Sets a limit that a log has. `None`: it has none.
     pub(super) fn set_limit(&mut self, name: &'static str, limit: Option<u64>) {
-        match limit {
-            Some(limit) => self.0.insert(name, limit.min(i64::MAX.unsigned_abs()).to_string()),
+        let value = limit.map(|limit| limit.min(i64::MAX.unsigned_abs()).to_string());
+        self.put(name, value.as_deref());
+    }
+
+    /// Sets a value that is known to be valid, or removes it.
+    pub(super) fn put(&mut self, name: &'static str, value: Option<&str>) {
+        match value {
+            Some(value) => self.0.insert(name, value.to_owned()),
             None => self.0.remove(name),
         };
     }
@@ -262,25 +286,6 @@ impl Settings {
             (_, Kind::List(_), _) => Ok(self.value(name)),
             _ => Err(invalid(format!("{name} is not a list, so it can only be set or deleted"))),
         }
-    }
-
-    /// Replaces each value that can't be honoured with the one that describes what happens.
-    #[must_use]
-    pub fn real(mut self) -> Self {
-        let defaults = Self::default();
-        let is_lowered = |name| self.number(name) < defaults.number(name);
-        let capped: Vec<_> = AT_MOST_DEFAULT.iter().filter(|name| !is_lowered(name)).collect();
-        for name in FIXED.iter().chain(capped) {
-            if let Some(value) = self.0.get_mut(name) {
-                defaults.value(name).clone_into(value);
-            }
-        }
-        // Records without their producer's times are stored plain. Gateways compress only those of tables.
-        let is_plain = !self.compacts() && self.value(TIMESTAMP_TYPE) == "LogAppendTime";
-        if is_plain && self.value(COMPRESSION_TYPE) != "producer" {
-            self.0.insert(COMPRESSION_TYPE, "uncompressed".to_owned());
-        }
-        self
     }
 
     /// Checks what concerns several settings.
@@ -322,6 +327,12 @@ mod tests {
             ("min.cleanable.dirty.ratio", "1", Some("1.0")),
             ("min.cleanable.dirty.ratio", "NaN", None),
             ("retention.days", "1", None),
+            (FORMAT_VERSION, "3.0-IV1", Some("3.0-IV1")),
+            (FORMAT_VERSION, "0.10.2", Some("0.10.2")),
+            (FORMAT_VERSION, "3", None),
+            (FORMAT_VERSION, "3.0-IV", None),
+            (DOWNCONVERSION, "true", Some("true")),
+            (SEGMENT_BYTES, "14", Some("14")),
         ] {
             let mut settings = Settings::default();
             let refused = matches!(settings.set(name, value), Err(TopicError::InvalidSetting(_)));
@@ -331,18 +342,13 @@ mod tests {
     }
 
     #[test]
-    fn a_value_that_is_not_honoured_is_replaced_with_the_real_one() {
-        for (name, value, real) in [
-            (MAX_MESSAGE_BYTES, "10485760", "1048588"),
-            (MAX_MESSAGE_BYTES, "2000", "2000"),
-            ("min.insync.replicas", "2", "1"),
-            (COMPRESSION_TYPE, "gzip", "gzip"),
-            (RETENTION_MS, "5", "5"),
-        ] {
-            let mut settings = Settings::default();
-            settings.set(name, value).unwrap();
-            assert_eq!(settings.real().iter().collect::<Vec<_>>(), [(name, real)]);
-        }
+    fn kafka_3s_bound_for_timestamps_applies_where_there_is_no_other() {
+        let mut settings = Settings::default();
+        settings.set(TIMESTAMP_DIFFERENCE_MAX_MS, "5").unwrap();
+        settings.set(TIMESTAMP_BEFORE_MAX_MS, UNLIMITED).unwrap();
+        settings.set(TIMESTAMP_AFTER_MAX_MS, "9").unwrap();
+        assert_eq!(settings.timestamp_bound_ms(TIMESTAMP_BEFORE_MAX_MS), 5);
+        assert_eq!(settings.timestamp_bound_ms(TIMESTAMP_AFTER_MAX_MS), 9);
     }
 
     #[test]
@@ -367,7 +373,7 @@ mod tests {
         #[test]
         fn whatever_is_accepted_reads_back_unchanged(
             (name, kind, _) in proptest::sample::select(DEFINITIONS),
-            value in " ?[-+]?[0-9]{0,20}|[01]\\.[0-9]{1,9}|((compact|delete| |é),?){0,4}|\\PC{0,120}",
+            value in " ?[-+]?[0-9]{0,20}|[01]\\.[0-9]{1,9}(-IV[0-9]?)?|((compact|delete| |é),?){0,4}|\\PC{0,120}",
         ) {
             let mut settings = Settings::default();
             if settings.set(name, &value).is_ok() {

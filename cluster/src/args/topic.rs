@@ -46,7 +46,7 @@ pub enum TopicCommand {
         #[arg(long, value_name = "N")]
         #[arg(value_parser = value_parser!(u32).range(1..=i64::from(MAX_PARTITIONS)))]
         partitions: Option<u32>,
-        /// Take the partitions and settings that you don't give from the cluster's defaults, as Kafka's clients do
+        /// Take the partitions and settings that you don't give from the cluster's defaults, and follow their changes, as the topics of Kafka's clients do
         #[arg(long)]
         with_defaults: bool,
         /// Succeed even if the topic exists
@@ -113,7 +113,8 @@ pub enum TopicCommand {
     #[command(after_help = "Examples:\n  \
         quorate topic configure orders\n  \
         quorate topic configure orders --max-age 30d --set max.message.bytes=65536\n  \
-        quorate topic configure orders --unset retention.ms\n\n\
+        quorate topic configure orders --unset retention.ms\n  \
+        quorate topic configure orders --unset retention.ms --with-defaults\n\n\
         The settings are those of Kafka's topics. Those that you don't name stay as they are.")]
     Configure {
         /// The topic's name
@@ -123,6 +124,9 @@ pub enum TopicCommand {
         /// Give this setting its default; can be repeated
         #[arg(long, alias = "reset", value_name = "NAME", value_parser = parse_unset)]
         unset: Vec<Edit>,
+        /// Let the settings of --unset follow the cluster's defaults, which may delete records at once
+        #[arg(long, requires = "unset")]
+        with_defaults: bool,
     },
     /// Delete a topic with all its partitions and cursors
     #[command(after_help = "Example:\n  quorate topic delete orders --yes\n\n\

@@ -69,6 +69,13 @@ type Written =
     Result<ClientWriteResponse<TypeConfig>, RaftError<TypeConfig, ClientWriteError<TypeConfig>>>;
 
 impl Group {
+    /// The number of voters. While they are being changed, it is the lower of the old and the new number.
+    #[must_use]
+    pub fn voter_count(&self) -> usize {
+        let stored = self.raft().metrics().borrow_watched().membership_config.clone();
+        stored.membership().get_joint_config().iter().map(BTreeSet::len).min().unwrap_or(0)
+    }
+
     /// The group's members as this node knows them, committed or not.
     #[must_use]
     pub fn members(&self) -> Members {

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use axum::{http::StatusCode, response::Response};
 use quorate_client::{
     Client, Error,
-    topic::{Change, Defaults, Edit, Operation as Setting, Rewind, Topic, TopicError, Topics},
+    topic::{
+        Change, Defaults, Edit, Operation as Setting, Rewind, Settings, Topic, TopicError, Topics,
+    },
 };
 use quorate_kit::views::topic::{self as view, Description};
 use quorate_proto::{refusals::Refusal, v1 as wire};
@@ -59,8 +61,8 @@ fn interrupted(error: TopicError) -> Problem {
 /// in the description of a log.
 async fn describe(client: &Client, topic: Topic) -> Response {
     // The partitions are asked twice. If a group is down, the answer must still come in time.
-    let topics = client.with_timeout(client.timeout() / 2).topics();
-    let mut document = Description::of(&topics, topic).await.document();
+    let client = client.with_timeout(client.timeout() / 2);
+    let mut document = Description::of(&client, topic).await.document();
     for partition in document["partitions"].as_array_mut().into_iter().flatten() {
         if let Some(incarnation) = partition.pointer_mut("/log/incarnation") {
             *incarnation = incarnation.to_string().into();
@@ -132,7 +134,7 @@ async fn rewind(Input { client, call, upload, .. }: Input<'_>) -> Result<Respons
 struct Wanted {
     partitions: Option<u32>,
     change: Change,
-    /// A new topic begins with the cluster's defaults.
+    /// A new topic follows the cluster's defaults.
     defaults: bool,
 }
 
@@ -159,15 +161,19 @@ impl Wanted {
         Ok(Self { partitions, change: Change { replaces: false, edits }, defaults })
     }
 
-    fn new_topic(&self, name: &str, defaults: &Defaults) -> Result<Topic, TopicError> {
-        let mut settings = defaults.for_topics().clone();
+    fn new_topic(&self, name: &str, defaults: Option<&Defaults>) -> Result<Topic, TopicError> {
+        let mut settings = Settings::default();
         for Edit { name, operation } in &self.change.edits {
             match operation {
                 Setting::Set(value) => settings.set(name, value)?,
                 _ => settings.reset(name)?,
             }
         }
-        Ok(Topic::new(name, self.partitions.unwrap_or(defaults.partitions()), settings))
+        let partitions = self.partitions.or(defaults.map(Defaults::partitions)).unwrap_or(1);
+        Ok(match defaults {
+            Some(defaults) => Topic::inheriting(name, partitions, settings, defaults),
+            None => Topic::new(name, partitions, settings),
+        })
     }
 
     async fn apply(&self, topics: &Topics, name: &str) -> Result<(), TopicError> {
@@ -188,10 +194,10 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
     let name = &call.log;
     let topics = client.topics();
     let defaults = match wanted.defaults {
-        true => topics.defaults().await.map_err(problem)?,
-        false => Defaults::default(),
+        true => Some(topics.defaults().await.map_err(problem)?),
+        false => None,
     };
-    let new = wanted.new_topic(name, &defaults).map_err(problem)?;
+    let new = wanted.new_topic(name, defaults.as_ref()).map_err(problem)?;
     let status = match topics.create(&new).await {
         Ok(()) => StatusCode::CREATED,
         Err(exists @ TopicError::Exists(_)) => {

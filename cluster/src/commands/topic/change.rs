@@ -1,14 +1,11 @@
 //! `quorate topic create`, `grow`, `configure`, `delete` and `recreate`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::collections::BTreeSet;
 
 use quorate_client::{
-    Client, Consistency,
+    Client,
     topic::{
-        Change, Defaults, Edit, Operation, Settings, Topic, TopicError,
+        Change, Edit, Operation, Settings, Topic, TopicError,
         settings::{RETENTION_BYTES, RETENTION_MS},
     },
 };
@@ -17,18 +14,17 @@ use quorate_kit::{
     exit::Failure,
     output::{Output, units},
     shell,
-    views::topic::{Description, Summary},
+    views::{
+        topic::{Description, Summary},
+        topic_settings::Surroundings,
+    },
 };
-use quorate_proto::reserved::BROKERS_LOG;
 use serde_json::json;
 
 use super::{
     render::{self, counted},
     show::{described, existing},
 };
-
-/// How long the note about the gateways' defaults may delay a creation.
-const DEFAULTS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The options of `quorate topic create`.
 pub(super) struct Creation<'a> {
@@ -47,14 +43,18 @@ pub(super) async fn create(
     let Creation { name, partitions, edits, if_absent, with_defaults } = creation;
     check_distinct(edits)?;
     let topics = client.topics();
-    let defaults = if with_defaults { topics.defaults().await? } else { Defaults::default() };
-    let partitions = partitions.unwrap_or(defaults.partitions());
-    let mut settings = defaults.for_topics().clone();
+    let mut settings = Settings::default();
     for Edit { name, operation } in edits {
         let Operation::Set(value) = operation else { unreachable!("create has no --unset") };
         settings.set(name, value)?;
     }
-    let asked = Topic::new(name, partitions, settings);
+    let asked = if with_defaults {
+        let defaults = topics.defaults().await?;
+        Topic::inheriting(name, partitions.unwrap_or(defaults.partitions()), settings, &defaults)
+    } else {
+        Topic::new(name, partitions.unwrap_or(1), settings)
+    };
+    let partitions = asked.partitions;
     // These checks only read, so an outage that stops them has changed nothing. The creation itself
     // checks permissions, and reports all other errors.
     let checks = client.topics().dry_run(true).administrator(true);
@@ -86,7 +86,9 @@ pub(super) async fn create(
         }
     }
     note_unused_retention(&asked.settings, output);
-    note_real_values(&asked.settings, output);
+    for deviation in Surroundings::of(client, &asked).await.deviations(&asked) {
+        output.note(&deviation.to_string());
+    }
     if created && !with_defaults {
         note_defaults(client, output).await;
     }
@@ -136,12 +138,18 @@ pub(super) async fn configure(
     client: &Client,
     name: &str,
     edits: Vec<Edit>,
+    with_defaults: bool,
     output: Output,
 ) -> Result<(), Failure> {
     check_distinct(&edits)?;
     let mut topic = existing(client, name).await?;
     if !edits.is_empty() {
-        let changed = client.topics().configure(name, &Change { replaces: false, edits }).await;
+        let topics = client.topics();
+        let change = Change { replaces: false, edits };
+        let changed = match with_defaults {
+            true => topics.configure_inheriting(name, &change, &topics.defaults().await?).await,
+            false => topics.configure(name, &change).await,
+        };
         changed.map_err(|error| unfinished(error, "repeat the command"))?;
         topic = existing(client, name)
             .await
@@ -159,15 +167,17 @@ pub(super) async fn configure(
     for difference in &differences {
         output.note(&format!("{difference}; set it again to apply it to all partitions"));
     }
-    let settings = topic.settings_in_effect();
-    note_unused_retention(&settings, output);
-    note_real_values(&topic.settings, output);
-    let given: BTreeMap<_, _> = settings.iter().collect();
-    let mut document = json!({ "name": name, "settings": given, "complete": !topic.applying });
+    note_unused_retention(&topic.stated_settings(), output);
+    let surroundings = Surroundings::of(client, &topic).await;
+    for note in render::setting_notes(&topic, &surroundings) {
+        output.note(&note);
+    }
+    let mut document = json!({ "name": name, "complete": !topic.applying });
+    surroundings.add_to(&mut document, &topic);
     if !differences.is_empty() {
         document["differences"] = json!(differences);
     }
-    output.answer_verbatim(&document, || render::settings(&settings).join("\n") + "\n")
+    output.answer_verbatim(&document, || render::settings(&topic, &surroundings).join("\n") + "\n")
 }
 
 pub(super) async fn delete(
@@ -268,13 +278,8 @@ fn note_unused_retention(settings: &Settings, output: Output) {
 
 /// Says that the topic lacks the defaults that it would have got through a Kafka gateway.
 async fn note_defaults(client: &Client, output: Output) {
-    // A listing leaves out what the caller may not see, so the nodes count no refusal.
-    let client = client.with_timeout(DEFAULTS_TIMEOUT);
-    let any = Consistency::eventual();
     // The topic exists, so an outage costs only this note.
-    let Ok(page) = client.list_available_logs(BROKERS_LOG, 1, None, &any).await else { return };
-    let Some(log) = page.logs.iter().find(|log| log.name == BROKERS_LOG) else { return };
-    let (defaults, _) = Defaults::of(log);
+    let Some(defaults) = client.topics().visible_defaults().await else { return };
     let partitions = defaults.partitions();
     let mut values = Vec::from_iter((partitions > 1).then(|| format!("{partitions} partitions")));
     values.extend(defaults.for_topics().iter().map(|(name, value)| format!("{name}={value}")));
@@ -284,16 +289,6 @@ async fn note_defaults(client: &Client, output: Output) {
              gateway; this topic has only the settings that you gave",
             values.join(", ")
         ));
-    }
-}
-
-fn note_real_values(settings: &Settings, output: Output) {
-    for (name, real) in settings.clone().real().iter() {
-        let asked = settings.value(name);
-        if asked != real {
-            let real = if real.is_empty() { "empty" } else { real };
-            output.note(&format!("{name} is {real} in effect, not {asked}"));
-        }
     }
 }
 

@@ -45,9 +45,9 @@ pub async fn run(command: &TopicCommand, global: &Global, output: Output) -> Res
         TopicCommand::Grow { name, partitions } => {
             change::grow(client, name, *partitions, output).await
         }
-        TopicCommand::Configure { name, settings, unset } => {
-            change::configure(client, name, [settings.edits(), unset.clone()].concat(), output)
-                .await
+        TopicCommand::Configure { name, settings, unset, with_defaults } => {
+            let edits = [settings.edits(), unset.clone()].concat();
+            change::configure(client, name, edits, *with_defaults, output).await
         }
         TopicCommand::Delete { name, yes } => change::delete(client, name, *yes, output).await,
         TopicCommand::Recreate { name, partition, all } => {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::topic::{Listing, PartitionLag, Settings};
+use quorate_client::topic::{Listing, PartitionLag, Topic};
 use quorate_kit::{
     output::{
         Align::{Left, Right},
@@ -13,6 +13,7 @@ use quorate_kit::{
     views::{
         log::records,
         topic::{self as view, Description, Summary},
+        topic_settings::Surroundings,
     },
 };
 
@@ -44,18 +45,32 @@ pub(super) fn spread(summary: &Summary<'_>) -> String {
     shares.collect::<Vec<_>>().join(", ")
 }
 
-/// One line for each setting that was given a value.
-pub(super) fn settings(settings: &Settings) -> Vec<String> {
+/// One line for each setting that was declared or inherited, with the value that applies.
+pub(super) fn settings(topic: &Topic, surroundings: &Surroundings) -> Vec<String> {
+    let settings = surroundings.in_effect(topic);
     let lines = settings.iter().map(|(name, value)| {
         let meaning = match (name.rsplit('.').next(), value.parse()) {
             (Some("ms"), Ok(ms)) => format!(" ({})", units::duration(Duration::from_millis(ms))),
             (Some("bytes"), Ok(bytes)) => format!(" ({})", units::bytes(bytes)),
             _ => String::new(),
         };
-        format!("{name}={}{meaning}", escaped(value.as_bytes()))
+        let source = if surroundings.is_inherited(topic, name) { ", inherited" } else { "" };
+        format!("{name}={}{meaning}{source}", escaped(value.as_bytes()))
     });
     let lines: Vec<_> = lines.collect();
     if lines.is_empty() { vec!["all settings have their defaults".to_owned()] } else { lines }
+}
+
+/// Where the effect of the settings is not what was asked for.
+pub(super) fn setting_notes(topic: &Topic, surroundings: &Surroundings) -> Vec<String> {
+    let mut notes: Vec<_> =
+        surroundings.deviations(topic).iter().map(ToString::to_string).collect();
+    if surroundings.is_behind(topic) && !topic.applying {
+        let note = "a change of the cluster's defaults has not reached it yet; if that lasts, the Kafka \
+                    gateways print why";
+        notes.push(note.to_owned());
+    }
+    notes
 }
 
 /// What is unusual about a topic.
@@ -115,9 +130,12 @@ pub(super) fn description(described: &Description, color: bool) -> String {
         facts
             .push(("as sent", format!("{}; retention.bytes counts this size", units::bytes(sent))));
     }
-    facts.extend(
-        settings(&described.topic.settings_in_effect()).into_iter().map(|line| ("setting", line)),
-    );
+    let Description { topic, surroundings, .. } = described;
+    facts.extend(settings(topic, surroundings).into_iter().map(|line| ("setting", line)));
+    if topic.has_inheritance() {
+        facts.push(("defaults", "it follows changes of the cluster's defaults".to_owned()));
+    }
+    facts.extend(setting_notes(topic, surroundings).into_iter().map(|note| ("note", note)));
     facts.extend(notes(&summary).into_iter().map(|note| ("note", note)));
     let logs = described.partitions.iter().flat_map(|partition| &partition.log);
     let unlimited: Vec<&String> =

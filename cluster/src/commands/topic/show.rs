@@ -8,7 +8,10 @@ use quorate_kit::{
     exit::Failure,
     listing::{first_site_down, unavailable},
     output::Output,
-    views::topic::{self as view, Description},
+    views::{
+        topic::{self as view, Description},
+        topic_settings::Surroundings,
+    },
 };
 use quorate_proto::topics::Mark;
 
@@ -85,7 +88,7 @@ pub(super) async fn described(client: &Client, name: &str) -> Result<Description
     let topics = client.topics();
     let outage = match existing(&client, name).await {
         Err(error) if error.is_outage() => error,
-        found => return Ok(Description::of(&topics, found?).await),
+        found => return Ok(Description::of(&client, found?).await),
     };
     let Ok((first, _)) = client.describe_log(name, &Consistency::eventual()).await else {
         return Err(outage);
@@ -94,7 +97,8 @@ pub(super) async fn described(client: &Client, name: &str) -> Result<Description
     let mut partitions = topics.partitions(&topic).await;
     partitions[0].log = Err(outage);
     let lag = topics.lag(&partitions).await;
-    Ok(Description { topic, partitions, lag })
+    let surroundings = Surroundings::of(&client, &topic).await;
+    Ok(Description { topic, partitions, lag, surroundings })
 }
 
 fn check_complete(described: &Description) -> Result<(), Failure> {

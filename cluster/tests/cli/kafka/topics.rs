@@ -1,7 +1,9 @@
 //! Topics are logs, and every gateway agrees on them, also after races and interruptions.
 
-pub(super) mod admin;
+pub mod admin;
+mod inheritance;
 mod lost;
+mod replicas;
 mod settings;
 
 use kafka_protocol::{ResponseError::*, messages::*};
@@ -47,6 +49,29 @@ fn topics_are_created_grown_and_deleted() {
     records_of_an_earlier_topic_are_neither_adopted_nor_lost(site);
     a_topic_survives_new_incarnations(site);
     every_version_is_answered(site);
+}
+
+#[test]
+fn no_request_creates_kafkas_internal_topics() {
+    let Site { a, logs, gateways, cluster, .. } = &mut Site::start();
+    for name in ["__consumer_offsets", "__transaction_state", "__share_group_state"] {
+        assert_eq!(a.count(name, true), Err(UnknownTopicOrPartition));
+        assert_eq!(a.0.call(0, &lookup(name, true)).topics[0].partitions, []);
+        assert_eq!(a.create(name, 1, &[]), Err(InvalidTopicException));
+        assert_eq!(a.grow(name, 2), Err(UnknownTopicOrPartition));
+        assert_eq!(a.alter(name, &[(RETENTION, SET, "1")]), Err(UnknownTopicOrPartition));
+        assert_eq!(a.produce(name, 0), Err(UnknownTopicOrPartition));
+        assert!(logs.names(name).is_empty(), "{name} was created");
+    }
+    gateways[0].await_line("one of Kafka's internal topics");
+
+    // Earlier releases created such topics, and they can have records.
+    let name = "__consumer_offsets";
+    cluster.ok(&["log", "create", name]);
+    assert_eq!(a.count(name, true), Ok(1));
+    assert_eq!(a.grow(name, 2), Ok(()));
+    assert_eq!(a.produce(name, 1), Ok(0));
+    assert_eq!(a.delete(name), Ok(()));
 }
 
 fn a_change_through_one_gateway_works_at_once_through_another(Site { a, b, logs, .. }: &mut Site) {

@@ -4,6 +4,7 @@ mod archive;
 mod commands;
 mod first_group;
 mod kafka;
+mod kafka_defaults;
 mod kafka_partitions;
 mod keys;
 mod mirror;

@@ -33,7 +33,26 @@ fn the_logs_of_kafka_gateways_neither_block_nor_crowd_the_plan() {
     assert!(shown.contains("log.retention.ms=5000"), "{shown}");
     let records = ["_kafka/groups/0", "_kafka/groups/1", "orders"].map(|log| read(&new, log));
     assert_eq!(records, ["new", "old", "old"]);
-    refused(&new, "log describe _kafka/brokers", &[]);
+    assert_eq!(read(&new, "_kafka/brokers"), "", "only its attributes are restored");
+    assert!(ok(&new, "log describe _kafka/brokers").contains("log.retention.ms"));
+}
+
+#[test]
+fn the_defaults_stay_behind_if_they_could_change_the_targets_topics() {
+    let old = Cluster::of(1);
+    let new = Cluster::another(1);
+    for cluster in [&old, &new] {
+        ok(cluster, "log create _kafka/brokers");
+    }
+    append(&old, "orders", "old");
+    let defaults = [("kafka.default.log.retention.ms".to_owned(), "5000".to_owned())].into();
+    crate::sites::block_on(async {
+        old.client().set_attributes("_kafka/brokers", &defaults, None, None).await.unwrap();
+    });
+    ok(&new, "topic create living --with-defaults");
+    let shown = ok(&new, &archive(&old));
+    assert!(shown.contains("would follow them"), "{shown}");
+    assert!(!ok(&new, "log describe _kafka/brokers").contains("log.retention.ms"));
 }
 
 #[test]

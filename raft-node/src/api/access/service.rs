@@ -10,15 +10,19 @@ use quorate_state_machine::{
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError},
-    Caller, Table, exclusive, revocation,
+    Caller, Table, exclusive, labels, revocation,
 };
-use crate::api::{context::Context, relay::Errand};
+use crate::{
+    api::{context::Context, relay::Errand},
+    config::IssuerSettings,
+};
 
 /// For the answer of one node.
 pub(super) const ANSWER_WITHIN: Duration = Duration::from_secs(1);
 
 pub(super) fn rule(rule: &wire::Rule) -> Result<Rule, ApiError> {
-    let logs = Logs::parse(&rule.logs).map_err(|why| ApiError::invalid(why.to_string()))?;
+    let logs =
+        Logs::parse_for_rule(&rule.logs).map_err(|why| ApiError::invalid(why.to_string()))?;
     let mut actions = Vec::new();
     for name in &rule.actions {
         let action = Action::ALL.iter().copied().find(|action| action.name() == name);
@@ -58,12 +62,18 @@ fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principa
         name: name.to_string(),
         rules: principal.rules.iter().map(wire_rule).collect(),
         tokens: principal.tokens.iter().map(token).collect(),
+        logins: labels::of(principal),
         appends_per_s: principal.quotas.appends_per_s,
         bytes_per_s: principal.quotas.bytes_per_s,
         stored_bytes: principal.quotas.stored_bytes,
         stored_bytes_now: 0,
         sponsor: principal.sponsor.as_ref().map(ToString::to_string),
     }
+}
+
+fn wire_issuer(settings: &IssuerSettings) -> wire::Issuer {
+    let IssuerSettings { name, url, audience, claims, .. } = settings.clone();
+    wire::Issuer { name, url, audience, claims }
 }
 
 fn caller_quotas(table: &Table, name: &PrincipalName) -> wire::CallerQuotas {
@@ -78,16 +88,17 @@ fn caller_quotas(table: &Table, name: &PrincipalName) -> wire::CallerQuotas {
 }
 
 impl Caller {
-    /// The principals without their tokens, for a caller that may read the audit log.
+    /// The principals with their logins but no other tokens, for a caller that may read the audit log.
     pub(in crate::api) async fn read_rules(
         &self,
         context: &Context,
         deadline: Deadline,
     ) -> Result<wire::GetAccessResponse, ApiError> {
         let table = context.access.latest_table(context, deadline).await?;
-        let principals = table.principals.iter().map(|(name, principal)| wire::Principal {
-            tokens: Vec::new(),
-            ..wire_principal(name, principal)
+        let principals = table.principals.iter().map(|(name, principal)| {
+            let mut shown = wire_principal(name, principal);
+            shown.keep_only_logins();
+            shown
         });
         Ok(wire::GetAccessResponse {
             revision: table.revision.0,
@@ -171,6 +182,8 @@ impl Admin {
             caller: caller.name().unwrap_or_default().to_owned(),
             administrators: configured.map(ToString::to_string).collect(),
             allows_sponsors: self.first_level() >= FormatLevel::SERVICE,
+            allows_logins: self.first_level() >= FormatLevel::SERVICE,
+            issuers: self.context.access.settings.issuers.iter().map(wire_issuer).collect(),
         })
     }
 
@@ -205,7 +218,14 @@ impl Admin {
         let may = |action| principal.is_none_or(|principal| principal.may(action, None));
         let sees_exclusive = table.enforced && (may(Action::Observe) || may(Action::Delegate));
         let patterns = if sees_exclusive { table.exclusive.patterns() } else { Vec::new() };
+        let groups = self.context.replicas.local_groups().into_iter();
+        let voters = groups.map(|group| group.voter_count()).filter(|count| *count > 0).min();
+        let jwt = caller.jwt.as_ref();
         Ok(wire::WhoAmIResponse {
+            expires_in_ms: jwt.map(|jwt| jwt.expires_in_ms(access.wall_ms())),
+            login: jwt.map(|jwt| jwt.login().clone()),
+            subject: jwt.map(|jwt| jwt.subject().to_owned()).unwrap_or_default(),
+            voters: voters.unwrap_or(0) as u32,
             quotas: Some(quotas.unwrap_or_default()),
             exclusive: Some(wire::ExclusiveNames { patterns }),
             rules: Some(wire::CallerRules { rules: rules.collect() }),

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_client::{LogInfo, copy::LinkRole, topic::Defaults};
+use quorate_client::{LogInfo, copy::LinkRole};
 use quorate_kit::exit::Failure;
 use quorate_proto::{
     patterns,
-    reserved::{BROKERS_LOG, GROUPS_LOG_PREFIX, TRANSACTION_LOG_PREFIX},
+    reserved::{GROUPS_LOG_PREFIX, TRANSACTION_LOG_PREFIX},
     route::{AUDIT_LOG, Layout},
     topics,
 };
@@ -38,8 +38,6 @@ pub(super) fn skip_gateway_logs(
             .iter()
             .any(|prefix| log.info.name.starts_with(prefix))
     };
-    let brokers = logs.iter().find(|log| log.info.name == BROKERS_LOG && is_optional(log));
-    notes.extend(brokers.and_then(|log| defaults_left_behind(&log.info, target)));
     logs.retain(|log| !is_optional(log) || is_useful(log) || is_ours(log) == Some(true));
     let foreign = logs.iter().filter(|log| is_optional(log) && is_ours(log) == Some(false));
     let foreign_tables = foreign.filter_map(transactions_table).map(str::to_owned).collect();
@@ -52,20 +50,6 @@ pub(super) fn skip_gateway_logs(
              offsets are restored with their topics"
         ));
     }
-}
-
-/// The defaults for topics are stored with the leases of the archived cluster's gateways, which stay behind.
-fn defaults_left_behind(brokers: &LogInfo, target: &Target) -> Option<String> {
-    let (archived, _) = Defaults::of(brokers);
-    let current = target.logs.get(BROKERS_LOG).map(|log| Defaults::of(log).0).unwrap_or_default();
-    let values: Vec<_> = archived.iter().map(|(name, value)| format!("{name}={value}")).collect();
-    (!values.is_empty() && archived != current).then(|| {
-        format!(
-            "the defaults for new topics are not restored; set them again with Kafka's \
-             kafka-configs.sh --entity-type brokers --entity-default: {}",
-            values.join(" ")
-        )
-    })
 }
 
 /// The table of Kafka's transactions that the log is, or belongs to.

@@ -10,9 +10,9 @@ use std::{
     time::Duration,
 };
 
-use futures::future::{join, join_all};
+use futures::future::{join_all, join3};
 use parking_lot::Mutex;
-use quorate_client::{Client, Consistency, Error, ErrorKind, StatusResponse};
+use quorate_client::{Client, Consistency, Error, ErrorKind, StatusResponse, topic::Durability};
 use quorate_proto::groups::joined;
 use tokio::time::sleep;
 
@@ -79,12 +79,27 @@ impl Findings {
 }
 
 #[derive(Default)]
-pub(crate) struct Health(Mutex<Arc<Findings>>);
+pub(crate) struct Health {
+    findings: Mutex<Arc<Findings>>,
+    durability: Mutex<Durability>,
+}
 
 impl Health {
     /// A few seconds old.
     pub fn findings(&self) -> Arc<Findings> {
-        self.0.lock().clone()
+        self.findings.lock().clone()
+    }
+
+    /// What a node has last reported. Until one has, it is the least that any cluster has.
+    pub fn durability(&self) -> Durability {
+        *self.durability.lock()
+    }
+
+    async fn ask_durability(&self, client: &Client) {
+        // A failure shows in the findings.
+        if let Some(reported) = client.who_am_i().await.ok().as_ref().and_then(Durability::of) {
+            *self.durability.lock() = reported;
+        }
     }
 
     /// Keeps the findings current, until it is dropped.
@@ -95,7 +110,8 @@ impl Health {
             // A listing needs no permission, and names the groups without a majority.
             let newest = Consistency::linearizable();
             let listing = client.list_available_logs(lease::LOG, 1, None, &newest);
-            let (listed, statuses) = join(listing, ask_nodes(&client)).await;
+            let (listed, statuses, ()) =
+                join3(listing, ask_nodes(&client), self.ask_durability(&client)).await;
             let mut findings = Findings { is_down: listed.is_err(), ..Findings::default() };
             for group in listed.map(|page| page.missing_groups).unwrap_or_default() {
                 findings.groups.entry(group).or_default().is_down = true;
@@ -112,7 +128,7 @@ impl Health {
                 // If no node answers, the listing has failed too.
                 Err(_) => {}
             }
-            *self.0.lock() = Arc::new(findings);
+            *self.findings.lock() = Arc::new(findings);
             sleep(ASK_EVERY).await;
         }
     }

@@ -68,8 +68,8 @@ impl Rules {
             log_append_time: settings.value(TIMESTAMP_TYPE) == "LogAppendTime",
             max_message_bytes: size(MAX_MESSAGE_BYTES),
             max_decompressed_bytes: size(MAX_DECOMPRESSED_BYTES),
-            max_before_ms: settings.number(TIMESTAMP_BEFORE_MAX_MS),
-            max_after_ms: settings.number(TIMESTAMP_AFTER_MAX_MS),
+            max_before_ms: settings.timestamp_bound_ms(TIMESTAMP_BEFORE_MAX_MS),
+            max_after_ms: settings.timestamp_bound_ms(TIMESTAMP_AFTER_MAX_MS),
             codec,
         }
     }

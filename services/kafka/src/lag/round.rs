@@ -12,10 +12,7 @@ use quorate_proto::topics::{Mark, is_topic_name};
 use tokio::time::{Instant, sleep};
 
 use super::tally::{Gap, Position, Tally};
-use crate::{
-    call::Gateway,
-    security::{Action, Rights},
-};
+use crate::{call::Gateway, security::may_view_all};
 
 /// A listing gives up a Raft group after half of this, which is longer than an election.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -146,12 +143,4 @@ async fn add_all(
         }
         sleep(TIME_PER_ITEM * page.logs.len() as u32).await;
     }
-}
-
-/// A listing silently leaves out the logs that its caller may not view.
-async fn may_view_all(client: &Client) -> Result<bool, Error> {
-    let who = client.who_am_i().await?;
-    let rights = Rights::default();
-    rights.update(who.rules);
-    Ok(who.administrator || !rights.are_known() || rights.allow_for_all(Action::View))
 }

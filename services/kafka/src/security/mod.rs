@@ -5,14 +5,15 @@ mod callers;
 mod exclusive;
 mod login;
 mod rights;
+mod sasl;
 mod tenant;
 mod tls;
 
 pub(crate) use self::{
-    callers::{Callers, Certified, is_refusal},
+    callers::{Callers, Certified, Login, is_refusal},
     exclusive::{Exclusive, Ownership, keep_exclusive_names},
     login::{Authenticated, authenticate},
-    rights::{Action, Rights},
+    rights::{Action, Rights, may_view_all},
     tenant::{Pace, Tenant},
     tls::Tls,
 };

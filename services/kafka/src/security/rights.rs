@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use parking_lot::RwLock;
-use quorate_client::{AccessRule, CallerRules};
+use quorate_client::{AccessRule, CallerRules, Client, Error};
 use quorate_proto::patterns;
 use tokio::time::Instant;
 
@@ -37,6 +37,14 @@ struct Known {
     read_at: Instant,
     /// The patterns of rules with `own` that the caller has lost, and when.
     lost: Vec<(String, Instant)>,
+}
+
+/// A listing silently leaves out the logs that its caller may not view.
+pub(crate) async fn may_view_all(client: &Client) -> Result<bool, Error> {
+    let who = client.who_am_i().await?;
+    let rights = Rights::default();
+    rights.update(who.rules);
+    Ok(who.administrator || !rights.are_known() || rights.allow_for_all(Action::View))
 }
 
 /// The rules that the cluster last reported. Nodes of 0.8.0 report none.

@@ -11,7 +11,7 @@ use quorate_client::topic::{self, Edit, Operation, TopicError, check_name};
 
 use super::{
     changed, defaults,
-    describe::{BROKER, TOPIC, unsupported},
+    describe::{BROKER, GROUP, TOPIC, unsupported},
     each::{each_once, error_of, malformed},
     topics_to_change,
 };
@@ -121,15 +121,22 @@ async fn alter(call: &Call, change: &Change<'_>, validate_only: bool) -> Result<
                            which is the broker with the empty name";
             return Err(TopicError::InvalidSetting(message.to_owned()).into());
         }
+        (GROUP, group) => {
+            return defaults::alter_group(call, group, &change.decoded()?, validate_only).await;
+        }
         (other, _) => return Err(unsupported(other)),
     };
     check_name(name)?;
-    let mut change = change.decoded()?;
-    if change.replaces || change.edits.iter().any(|edit| edit.operation == Operation::Reset) {
-        defaults::current(&call.gateway).await.fill_in(&mut change);
-    }
+    let change = change.decoded()?;
     let topics = topics_to_change(call, name).await?.dry_run(validate_only);
-    changed(call, name, topics.configure(name, &change).await)
+    let result =
+        if change.replaces || change.edits.iter().any(|edit| edit.operation == Operation::Reset) {
+            let defaults = defaults::current(&call.gateway).await;
+            topics.configure_inheriting(name, &change, &defaults).await
+        } else {
+            topics.configure(name, &change).await
+        };
+    changed(call, name, result)
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use super::{
     each::before,
     find,
     ids::{Directory, topic_id},
-    survey::find_if_down,
+    survey::{find_if_down, stated_replicas},
     topics_of,
 };
 use crate::{call::Call, codec::Rules, refusal::Refusal, scans::Scans};
@@ -49,6 +49,8 @@ pub(super) struct Summary {
     /// The Raft group of its first log.
     pub group: u32,
     pub partitions: i32,
+    /// The number of replicas that Kafka's tools expect.
+    pub replicas: u32,
     pub first: Partition,
 }
 
@@ -67,6 +69,7 @@ impl Summary {
             id: topic.id,
             group: topic.log.group,
             partitions: topic.partitions.cast_signed(),
+            replicas: stated_replicas(topic),
             first,
         }
     }

@@ -11,7 +11,7 @@ use kafka_protocol::{
         create_topics_response::{CreatableTopicConfigs, CreatableTopicResult},
     },
 };
-use quorate_client::topic::{Topic, TopicError, check_count, check_name};
+use quorate_client::topic::{Settings, Topic, TopicError, check_count, check_name};
 use uuid::Uuid;
 
 use super::{
@@ -20,12 +20,16 @@ use super::{
     defaults::{self, BrokerSettings},
     describe,
     each::{each_once, error_of, malformed},
+    survey::stated_replicas,
     topics_of, topics_to_change,
 };
 use crate::{call::Call, refusal::Refusal};
 
 /// The first version of CreateTopics whose answer has ids.
 const IDS_SINCE: i16 = 7;
+
+/// The topics in which Kafka keeps its own state.
+const KAFKAS_OWN: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 
 pub(crate) async fn create_topics(
     call: &Call,
@@ -46,28 +50,41 @@ pub(crate) async fn create_topics(
             true => id_of_new(call, topic.name()).await,
             false => Uuid::nil(),
         };
-        Ok((id, topic.partitions.cast_signed(), topic.settings.real()))
+        Ok((id, topic))
     };
     let results = each_once(&request.topics, |asked| &asked.name, create).await;
     let topics = request.topics.iter().zip(results).map(|(asked, result)| {
         let (code, message) = error_of(&result);
         let answer = CreatableTopicResult::default().with_name(asked.name.clone());
         let answer = answer.with_error_code(code).with_error_message(message);
-        let Ok((id, partitions, settings)) = result else { return answer };
-        let configs = describe::entries(&settings).map(|entry| {
+        let Ok((id, topic)) = result else { return answer };
+        let configs = describe::entries(call, &topic, &topic.settings).into_iter().map(|entry| {
             CreatableTopicConfigs::default()
                 .with_name(entry.name)
                 .with_value(entry.value)
                 .with_config_source(entry.config_source)
         });
-        // Metadata names one replica, because the cluster's own replicas are not brokers.
+        let replicas = stated_replicas(&topic).min(call.gateway.health.durability().replicas());
         answer
             .with_topic_id(id)
-            .with_num_partitions(partitions)
-            .with_replication_factor(1)
+            .with_num_partitions(topic.partitions.cast_signed())
+            .with_replication_factor(i16::try_from(replicas).unwrap_or(i16::MAX))
             .with_configs(Some(configs.collect()))
     });
     CreateTopicsResponse::default().with_topics(topics.collect())
+}
+
+/// Refuses the names of Kafka's own topics. A monitor would read an ordinary topic of such a name, and report no
+/// groups and no error. One that exists already stays usable.
+pub(super) fn check_creatable(name: &str) -> Result<(), Refusal> {
+    if !KAFKAS_OWN.contains(&name) {
+        return Ok(());
+    }
+    let message = format!(
+        "{name:?} is one of Kafka's internal topics, which Quorate doesn't have; nothing was created. \
+         Ask for groups' offsets and for transactions with an admin client instead"
+    );
+    Err(Refusal::new(ResponseError::InvalidTopicException, message))
 }
 
 /// Tells the operator if a new topic of this name would not be at the site that writes, and returns that text.
@@ -90,9 +107,10 @@ async fn id_of_new(call: &Call, name: &str) -> Uuid {
     call.gateway.topics.identify(call, name).await.map_or(Uuid::nil(), |topic| topic.id)
 }
 
-/// The topic that was asked for. The brokers of an assignment are ignored: every gateway serves every partition.
+/// The topic that was asked for. Of an assignment, only the number of brokers counts: every gateway serves every partition.
 fn plan(asked: &CreatableTopic, defaults: &BrokerSettings) -> Result<Topic, Refusal> {
     check_name(&asked.name)?;
+    check_creatable(&asked.name)?;
     let mut assigned: Vec<_> = asked.assignments.iter().map(|to| to.partition_index).collect();
     assigned.sort_unstable();
     let partitions = match (assigned.last(), asked.num_partitions, asked.replication_factor) {
@@ -115,13 +133,18 @@ fn plan(asked: &CreatableTopic, defaults: &BrokerSettings) -> Result<Topic, Refu
         }
     };
     let partitions = check_count(partitions.into())?;
-    let mut given = defaults.for_topics().clone();
+    let mut given = Settings::default();
     for config in &asked.configs {
         let null =
             || TopicError::InvalidSetting(format!("{:.100} needs a value", config.name.as_str()));
         given.set(&config.name, config.value.as_ref().ok_or_else(null)?)?;
     }
-    Ok(Topic::new(&asked.name, partitions, given))
+    let replicas = match asked.assignments.first() {
+        Some(first) => u32::try_from(first.broker_ids.len()).ok(),
+        None => u32::try_from(asked.replication_factor).ok(),
+    };
+    let topic = Topic::inheriting(&asked.name, partitions, given, defaults);
+    Ok(topic.with_replicas(replicas.filter(|count| *count > 0)))
 }
 
 pub(crate) async fn create_partitions(

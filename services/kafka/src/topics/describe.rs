@@ -12,13 +12,14 @@ use kafka_protocol::{
 };
 use quorate_client::topic::{
     DescribedDefault, Topic,
-    settings::{DEFINITIONS, Kind, Settings},
+    settings::{DEFINITIONS, Kind, Settings, is_obsolete},
 };
 
 use super::{
-    defaults,
+    defaults::{self, BrokerSettings},
     each::{each, error_of, malformed},
     find,
+    group_settings::SESSION_TIMEOUT,
     survey::find_if_down,
     topics_of,
 };
@@ -29,13 +30,14 @@ pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 const BROKER_LOGGER: i8 = 8;
 const CLIENT_METRICS: i8 = 16;
-const GROUP: i8 = 32;
+pub(super) const GROUP: i8 = 32;
 
 /// Kafka's numbers for where a value comes from.
 const FROM_TOPIC: i8 = 1;
 const FROM_ALL_BROKERS: i8 = 3;
 const FROM_OPTIONS: i8 = 4;
 const FROM_DEFAULT: i8 = 5;
+const FROM_GROUP: i8 = 8;
 
 pub(crate) async fn describe_configs(
     call: &Call,
@@ -49,7 +51,7 @@ pub(crate) async fn describe_configs(
             entries.retain(|entry| keys.contains(&entry.name));
         }
         if request.include_synonyms {
-            entries.iter_mut().for_each(add_synonyms);
+            entries.iter_mut().for_each(|entry| add_synonyms(call, resource.resource_type, entry));
         }
         DescribeConfigsResult::default()
             .with_resource_type(resource.resource_type)
@@ -63,7 +65,7 @@ pub(crate) async fn describe_configs(
 
 pub(super) fn unsupported(resource_type: i8) -> Refusal {
     malformed(format!(
-        "only topics and brokers have settings, not resources of type {resource_type}"
+        "only topics, brokers and groups have settings, not resources of type {resource_type}"
     ))
 }
 
@@ -75,7 +77,7 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
                 Some(topic) => topic,
                 None => find(call, name).await?,
             };
-            let mut entries: Vec<Entry> = entries(&topic.settings_in_effect()).collect();
+            let mut entries = entries(call, &topic, &topic.stated_settings());
             report_differences(call, &topic, &mut entries).await;
             Ok(entries)
         }
@@ -92,8 +94,9 @@ async fn describe(call: &Call, resource: &DescribeConfigsResource) -> Result<Vec
             entries.extend(listeners(call, id));
             Ok(entries)
         }
+        GROUP => Ok(vec![session_timeout(call, name).await]),
         // Nothing can be set for these, so nothing differs from a default.
-        BROKER_LOGGER | CLIENT_METRICS | GROUP => Ok(Vec::new()),
+        BROKER_LOGGER | CLIENT_METRICS => Ok(Vec::new()),
         other => Err(unsupported(other)),
     }
 }
@@ -132,21 +135,48 @@ fn entry(name: &'static str, kind: Kind, value: StrBytes, source: i8) -> Entry {
         .with_documentation(None)
 }
 
-/// Every setting of a topic.
-pub(super) fn entries(settings: &Settings) -> impl Iterator<Item = Entry> {
-    DEFINITIONS.iter().map(|&(name, kind, default)| match settings.given(name) {
-        Some(value) => entry(name, kind, value.to_owned().into(), FROM_TOPIC),
-        None => entry(name, kind, default.into(), FROM_DEFAULT),
-    })
+/// Every setting of a topic, with the value that was declared or inherited, which tools compare with their files. If
+/// the effect differs, the setting's documentation says so.
+pub(super) fn entries(call: &Call, topic: &Topic, settings: &Settings) -> Vec<Entry> {
+    let defaults = call.gateway.defaults.last_known();
+    let durability = call.gateway.health.durability();
+    let deviations = settings.deviations(durability);
+    let described = DEFINITIONS.iter().filter_map(|&(name, kind, default)| {
+        let Some(value) = settings.given(name) else {
+            return (!is_obsolete(name)).then(|| entry(name, kind, default.into(), FROM_DEFAULT));
+        };
+        let source =
+            if topic.inherits(name, Some(&defaults)) { FROM_ALL_BROKERS } else { FROM_TOPIC };
+        let deviation = deviations.iter().find(|deviation| deviation.setting == name);
+        let entry = entry(name, kind, durability.reported(name, value).into(), source);
+        Some(entry.with_documentation(deviation.map(|deviation| deviation.to_string().into())))
+    });
+    described.collect()
 }
 
 /// Tools read these to learn what a new topic gets.
 async fn of_all_brokers(call: &Call) -> Vec<Entry> {
-    let described = |DescribedDefault { name, kind, default, given, .. }| match given {
-        Some(value) => entry(name, kind, value.into(), FROM_ALL_BROKERS),
-        None => entry(name, kind, default.into(), FROM_DEFAULT),
+    let durability = call.gateway.health.durability();
+    let described = |DescribedDefault { name, kind, default, given, of_topic, .. }| match given {
+        Some(value) => {
+            let value = durability.reported(of_topic.unwrap_or(name), &value);
+            Some(entry(name, kind, value.into(), FROM_ALL_BROKERS))
+        }
+        None if of_topic.is_some_and(is_obsolete) => None,
+        None => Some(entry(name, kind, default.into(), FROM_DEFAULT)),
     };
-    defaults::current(&call.gateway).await.describe().into_iter().map(described).collect()
+    defaults::current(&call.gateway).await.describe().into_iter().filter_map(described).collect()
+}
+
+async fn session_timeout(call: &Call, group: &str) -> Entry {
+    let gateway = &call.gateway;
+    defaults::current(gateway).await;
+    let (timeout, source) = match gateway.defaults.session_timeout_of(group) {
+        Some(own) => (own, FROM_GROUP),
+        None => (gateway.groups.session_timeout, FROM_DEFAULT),
+    };
+    let number = Kind::Int(0, i32::MAX.into());
+    entry(SESSION_TIMEOUT, number, timeout.as_millis().to_string().into(), source)
 }
 
 /// A broker's settings that can't be changed.
@@ -161,28 +191,39 @@ fn fixed(id: i32) -> [Entry; 4] {
     settings.map(|(name, kind, value)| entry(name, kind, value, FROM_DEFAULT).with_read_only(true))
 }
 
-/// Where clients reach a broker that is alive. All gateways have the same security options.
+/// Where the clients of the caller's listener reach a broker that is alive.
 fn listeners(call: &Call, id: i32) -> Option<Entry> {
-    let live = call.gateway.brokers.live();
+    let live = call.gateway.brokers.zones(&call.listener).live;
     let broker = live.iter().find(|broker| broker.id == id)?;
     let address = Address { host: broker.host.clone(), port: broker.port };
-    let value = format!("{}://{address}", call.gateway.security_protocol);
+    let value = format!("{}://{address}", call.listener.kafka_name());
     let listeners = entry("advertised.listeners", Kind::List(&[]), value.into(), FROM_OPTIONS);
     Some(listeners.with_read_only(true))
 }
 
-/// The value itself, and the default that it overrides.
-fn add_synonyms(entry: &mut Entry) {
-    let synonym = |value, source| {
-        DescribeConfigsSynonym::default()
-            .with_name(entry.name.clone())
-            .with_value(value)
-            .with_source(source)
+/// The value itself, and for a topic the defaults that it overrides, in the order of their precedence.
+fn add_synonyms(call: &Call, resource_type: i8, entry: &mut Entry) {
+    let synonym = |name: StrBytes, value: Option<StrBytes>, source| {
+        DescribeConfigsSynonym::default().with_name(name).with_value(value).with_source(source)
     };
-    let mut synonyms = vec![synonym(entry.value.clone(), entry.config_source)];
-    if entry.config_source == FROM_TOPIC {
-        let default = Settings::default().value(&entry.name).to_owned();
-        synonyms.push(synonym(Some(default.into()), FROM_DEFAULT));
+    let own = synonym(entry.name.clone(), entry.value.clone(), entry.config_source);
+    if resource_type != TOPIC || entry.config_source == FROM_DEFAULT {
+        entry.synonyms = vec![own];
+        return;
     }
+    let setting = entry.name.as_str();
+    let name = BrokerSettings::name_for(setting).map_or(entry.name.clone(), StrBytes::from);
+    let mut synonyms = Vec::new();
+    if entry.config_source == FROM_ALL_BROKERS {
+        synonyms.push(own.with_name(name.clone()));
+    } else {
+        synonyms.push(own);
+        if let Some(value) = call.gateway.defaults.last_known().for_topics().given(setting) {
+            let value = call.gateway.health.durability().reported(setting, value);
+            synonyms.push(synonym(name.clone(), Some(value.into()), FROM_ALL_BROKERS));
+        }
+    }
+    let built_in = Settings::default().value(setting).to_owned();
+    synonyms.push(synonym(name, Some(built_in.into()), FROM_DEFAULT));
     entry.synonyms = synonyms;
 }

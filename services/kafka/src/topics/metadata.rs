@@ -30,7 +30,7 @@ use super::{
     Identified,
     announced::Later,
     cache::{Summary, is_outage},
-    create::warn_if_left_at_origin,
+    create::{check_creatable, warn_if_left_at_origin},
     defaults::{self, BrokerSettings},
     each::before,
     survey::{Survey, find_if_down},
@@ -103,12 +103,16 @@ pub(crate) async fn metadata(
     Ok(MetadataResponse::default()
         .with_brokers(brokers.collect())
         .with_cluster_id(Some(StrBytes::from_string(gateway.cluster_id.clone())))
-        .with_controller_id(gateway.brokers.controller().into())
+        .with_controller_id(survey.zones.controller().into())
         .with_topics(topics.into_iter().map(|topic| answer(call, &survey, topic)).collect()))
 }
 
 /// A client that is sent to an address of its own machine keeps trying it, and never comes back.
 fn check_reachable(call: &Call, live: &[Broker]) {
+    // A named listener with such an address is the usual way to serve a port that is forwarded.
+    if call.listener.name.is_some() {
+        return;
+    }
     let client = call.peer.ip().to_canonical();
     if let Some(Broker { id, host, port }) = live.iter().find(|broker| broker.is_local())
         && !client.is_loopback()
@@ -273,34 +277,23 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
 }
 
 async fn create_missing(call: &Call, name: &str, defaults: &BrokerSettings) -> Result<(), Refusal> {
-    let client = &call.caller.client;
-    let topics = topics_to_change(call, name).await?;
-    // A topic without partitions or settings is a plain log.
-    if defaults.partitions() > 1 || *defaults.for_topics() != Settings::default() {
-        let topic = Topic::new(name, defaults.partitions(), defaults.for_topics().clone());
-        return match topics.create(&topic).await {
-            Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
-            Err(TopicError::Cluster(error))
-                if error.kind() == ErrorKind::NotAllowed && defaults.partitions() > 1 =>
-            {
-                // The client only learns that the topic is unknown, and its rule may once have been enough.
-                call.gateway.report(&format!(
-                    "can't create the topic {name:?} with num.partitions = {}, which needs create on {name}/#: {}",
-                    defaults.partitions(),
-                    error.message()
-                ));
-                Err(error.into())
-            }
-            Err(error) => Err(error.into()),
-        };
+    check_creatable(name)?;
+    let topic = Topic::inheriting(name, defaults.partitions(), Settings::default(), defaults);
+    match topics_to_change(call, name).await?.create(&topic).await {
+        Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
+        Err(TopicError::Cluster(error))
+            if error.kind() == ErrorKind::NotAllowed && defaults.partitions() > 1 =>
+        {
+            // The client only learns that the topic is unknown, and its rule may once have been enough.
+            call.gateway.report(&format!(
+                "can't create the topic {name:?} with num.partitions = {}, which needs create on {name}/#: {}",
+                defaults.partitions(),
+                error.message()
+            ));
+            Err(error.into())
+        }
+        Err(error) => Err(error.into()),
     }
-    topics.check_not_lost(name).await?;
-    let topic = Topic::of(client.create_log(name, true).await?.log)?;
-    if topic.deleting {
-        topics.remove(&topic).await?;
-        client.create_log(name, true).await?;
-    }
-    Ok(())
 }
 
 fn answer(call: &Call, survey: &Survey, (asked, found): Found) -> MetadataResponseTopic {

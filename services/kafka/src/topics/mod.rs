@@ -5,7 +5,8 @@
 //! | `cache` | the lookup for all other requests |
 //! | `ids`, `identify` | topic ids; the lookups between names and ids |
 //! | `metadata`, `create`, `delete`, `describe`, `alter` | the requests |
-//! | `defaults` | the settings of all brokers |
+//! | `defaults`, `followers` | the settings of all brokers; the topics that follow them |
+//! | `group_settings` | a group's own session timeout, which is stored with them |
 //! | `partitions`, `placement`, `sizes` | the requests of tools about partitions |
 //! | `survey` | the replicas that a partition is reported to have |
 //! | `epochs`, `announced` | leader epochs, and those that Metadata announces |
@@ -23,6 +24,8 @@ mod delete;
 mod describe;
 mod each;
 mod epochs;
+mod followers;
+mod group_settings;
 mod identify;
 mod ids;
 mod metadata;
@@ -41,7 +44,7 @@ pub(crate) use self::{
     cache::{Partition, Topics},
     copies::{describe_log, level_of},
     create::{create_partitions, create_topics},
-    defaults::{Defaults, maintain as maintain_defaults},
+    defaults::{Defaults, configured_groups, maintain as maintain_defaults},
     delete::{delete_records, delete_topics},
     describe::describe_configs,
     epochs::{EpochEnd, Epochs, NO_EPOCH},

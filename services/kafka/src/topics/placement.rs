@@ -1,5 +1,5 @@
 //! Kafka's requests that move leaders and replicas. The cluster decides about both, so these
-//! requests change nothing, and their answers say why.
+//! requests move nothing, and their answers say why. A reassignment can only declare another replication factor.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,7 @@ use kafka_protocol::{
         AlterReplicaLogDirsRequest, AlterReplicaLogDirsResponse, BrokerId, ElectLeadersRequest,
         ElectLeadersResponse, ListPartitionReassignmentsRequest,
         ListPartitionReassignmentsResponse, TopicName,
+        alter_partition_reassignments_request::ReassignableTopic,
         alter_partition_reassignments_response::{
             ReassignablePartitionResponse, ReassignableTopicResponse,
         },
@@ -22,9 +23,11 @@ use kafka_protocol::{
 
 use super::{
     cache::Summary,
+    changed,
     each::error_of,
     metadata::{Asked, Wanted, gather},
     survey::{Replicas, Survey},
+    topics_to_change,
 };
 use crate::{call::Call, refusal::Refusal};
 
@@ -57,6 +60,21 @@ impl Named {
         let count = topic.partitions.cast_unsigned();
         quorate_client::topic::check_index(name, count, index.into())?;
         Ok(self.survey.replicas(topic, index))
+    }
+
+    /// The replication factor, if the request gives all the topic's partitions another one.
+    fn new_factor(&self, asked: &ReassignableTopic) -> Option<u32> {
+        let topic = self.topics[&asked.name].as_ref().ok()?;
+        let mut indexes: Vec<i32> =
+            asked.partitions.iter().map(|one| one.partition_index).collect();
+        indexes.sort_unstable();
+        let mut lengths =
+            asked.partitions.iter().map(|one| one.replicas.as_ref().map_or(0, Vec::len));
+        let factor = lengths.next().filter(|factor| *factor > 0)?;
+        let is_whole =
+            indexes.into_iter().eq(0..topic.partitions) && lengths.all(|other| other == factor);
+        let is_new = factor != self.survey.replicas(topic, 0).gateways.len();
+        u32::try_from(factor).ok().filter(|_| is_whole && is_new)
     }
 
     /// The partitions that are down, by topic.
@@ -147,9 +165,18 @@ pub(crate) async fn alter_partition_reassignments(
     let mut messages = 0..MAX_MESSAGES;
     let mut topics = Vec::with_capacity(request.topics.len());
     for topic in request.topics {
+        let declared =
+            match named.new_factor(&topic).filter(|_| request.allow_replication_factor_change) {
+                Some(factor) => Some(declare(call, &topic.name, factor, named.survey.voters).await),
+                None => None,
+            };
         let partitions = topic.partitions.iter().map(|asked| {
-            let replicas = named.replicas(&topic.name, asked.partition_index);
-            let result = replicas.and_then(|found| reassign(&found, asked.replicas.as_deref()));
+            let result = declared.clone().unwrap_or_else(|| {
+                reassign(
+                    &named.replicas(&topic.name, asked.partition_index)?,
+                    asked.replicas.as_deref(),
+                )
+            });
             let (code, message) = error_of(&result);
             ReassignablePartitionResponse::default()
                 .with_partition_index(asked.partition_index)
@@ -160,6 +187,19 @@ pub(crate) async fn alter_partition_reassignments(
         topics.push(result.with_name(topic.name));
     }
     answer.with_responses(topics)
+}
+
+/// Tools wait until they read the new factor back, so one that the cluster doesn't have is refused.
+async fn declare(call: &Call, name: &str, factor: u32, voters: u32) -> Result<(), Refusal> {
+    if factor > voters {
+        let message = format!(
+            "the replication factor can't be {factor}, because the cluster keeps only {voters} of each record; \
+             nothing was changed. Add voters with quorate member"
+        );
+        return Err(Refusal::new(ResponseError::InvalidReplicationFactor, message));
+    }
+    let topics = topics_to_change(call, name).await?;
+    changed(call, name, topics.declare_replicas(name, factor).await)
 }
 
 /// Succeeds if the partition is already where it should be. `None` cancels a reassignment.

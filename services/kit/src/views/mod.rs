@@ -4,3 +4,4 @@ pub mod cursor;
 pub mod log;
 pub mod retention;
 pub mod topic;
+pub mod topic_settings;

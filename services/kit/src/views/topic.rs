@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_client::{
-    LogInfo,
-    topic::{GroupLag, Lag, Listed, Listing, Partition, Topic, TopicError, Topics},
+    Client, LogInfo,
+    topic::{GroupLag, Lag, Listed, Listing, Partition, Topic, TopicError},
 };
 use quorate_proto::v1::TableLimits;
 use serde::Serialize;
@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use super::{
     cursor,
     log::{LogView, records},
+    topic_settings::Surroundings,
 };
 
 /// A topic, with the totals of those partitions that are known.
@@ -115,14 +116,17 @@ pub struct Description {
     pub topic: Topic,
     pub partitions: Vec<Partition>,
     pub lag: Lag,
+    pub surroundings: Surroundings,
 }
 
 impl Description {
     /// Asks all partitions. Those that don't answer are in `lag.unknown`.
-    pub async fn of(topics: &Topics, topic: Topic) -> Self {
+    pub async fn of(client: &Client, topic: Topic) -> Self {
+        let topics = client.topics();
+        let surroundings = Surroundings::of(client, &topic).await;
         let partitions = topics.partitions(&topic).await;
         let lag = topics.lag(&partitions).await;
-        Self { topic, partitions, lag }
+        Self { topic, partitions, lag, surroundings }
     }
 
     pub fn summary(&self) -> Summary<'_> {
@@ -132,7 +136,6 @@ impl Description {
 
     /// The summary, with the settings, the partitions and the lag.
     pub fn document(&self) -> Value {
-        let settings = self.topic.settings_in_effect();
         let partition = |partition: &Partition| {
             json!({
                 "partition": partition.index,
@@ -142,7 +145,7 @@ impl Description {
             })
         };
         let mut document = json!(self.summary());
-        document["settings"] = json!(settings.iter().collect::<BTreeMap<_, _>>());
+        self.surroundings.add_to(&mut document, &self.topic);
         document["partitions"] = self.partitions.iter().map(partition).collect();
         let differences = self.topic.differences(&self.partitions);
         if !differences.is_empty() {

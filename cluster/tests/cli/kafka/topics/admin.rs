@@ -27,6 +27,7 @@ use crate::{
 pub type Answer<T = ()> = Result<T, ResponseError>;
 
 pub const TOPIC: i8 = 2;
+pub const BROKER: i8 = 4;
 pub const SET: i8 = 0;
 pub const DELETE: i8 = 1;
 pub const APPEND: i8 = 2;
@@ -107,6 +108,26 @@ impl Admin {
         answer(self.0.call(1, &edit(name, edits)).responses[0].error_code)
     }
 
+    /// Changes the settings of all brokers. An error comes with its message.
+    pub fn alter_defaults(
+        &mut self,
+        edits: &[(&str, i8, &str)],
+    ) -> Result<(), (ResponseError, String)> {
+        let mut request = edit("", edits);
+        request.resources[0].resource_type = BROKER;
+        let response = self.0.call(1, &request).responses.remove(0);
+        let message = response.error_message.unwrap_or_default().to_string();
+        answer(response.error_code).map_err(|error| (error, message))
+    }
+
+    /// The value of one of a topic's settings, and Kafka's number for its source.
+    #[track_caller]
+    pub fn setting(&mut self, name: &str, setting: &str) -> (String, i8) {
+        let entries = self.0.call(4, &description(TOPIC, name)).results.remove(0).configs;
+        let entry = entries.into_iter().find(|entry| entry.name.as_str() == setting).unwrap();
+        (entry.value.unwrap().to_string(), entry.config_source)
+    }
+
     pub fn replace(&mut self, name: &str, setting: &str, value: &str) -> Answer {
         use alter_configs_request::{AlterConfigsResource, AlterableConfig};
         let config =
@@ -119,7 +140,7 @@ impl Admin {
         answer(self.0.call(2, &request).responses[0].error_code)
     }
 
-    /// The settings that don't have their defaults, as `name=value name=value`.
+    /// The settings that were declared, as `name=value name=value`.
     #[track_caller]
     pub fn settings(&mut self, name: &str) -> String {
         let result = self.0.call(4, &description(TOPIC, name)).results.remove(0);
@@ -222,6 +243,14 @@ impl Logs {
         self.runtime
             .block_on(self.client.set_attributes(log, &Attributes::new(), None, None))
             .unwrap();
+    }
+
+    /// Stores a default without telling any topic, like a gateway of 0.9.0, or one that is killed afterwards.
+    pub fn begin_defaults(&self, name: &str, value: &str) {
+        let log = "_kafka/brokers";
+        let (mut attributes, _) = attributes_of(&self.all("_kafka")[log]);
+        attributes.insert(format!("kafka.default.{name}"), value.to_owned());
+        self.runtime.block_on(self.client.set_attributes(log, &attributes, None, None)).unwrap();
     }
 
     /// Takes only the first step of a change, like a gateway that is killed after it.

@@ -13,14 +13,11 @@ use crate::{
     },
 };
 
-const BROKER: i8 = 4;
 const NO_ID: (i64, i16, i32) = (-1, -1, -1);
 
 impl Admin {
     fn alter_brokers(&mut self, edits: &[(&str, i8, &str)]) -> Answer {
-        let mut request = edit("", edits);
-        request.resources[0].resource_type = BROKER;
-        answer(self.0.call(1, &request).responses[0].error_code)
+        self.alter_defaults(edits).map_err(|(error, _)| error)
     }
 
     /// The settings that were changed for all brokers, as `name=value name=value`.
@@ -37,7 +34,8 @@ fn settings_that_concern_records_are_honoured_or_have_their_real_values() {
     the_type_of_timestamps_changes_only_new_records(site);
     timestamps_have_bounds(site);
     consumers_get_the_topics_codec(site);
-    real_values_are_reported(site);
+    declared_values_read_back_and_real_ones_are_shown(site);
+    the_settings_of_kafka_3_are_accepted(site);
 }
 
 fn the_type_of_timestamps_changes_only_new_records(Site { a, .. }: &mut Site) {
@@ -83,27 +81,61 @@ fn consumers_get_the_topics_codec(Site { a, cluster, .. }: &mut Site) {
     assert!(cluster.ok(&["read", "codecs"]) == format!("{value}\n").repeat(codecs.len()));
 }
 
-fn real_values_are_reported(Site { a, cluster, gateways, .. }: &mut Site) {
+fn declared_values_read_back_and_real_ones_are_shown(Site { a, cluster, gateways, .. }: &mut Site) {
     let broker = a.0.call(4, &description(BROKER, "1")).results.remove(0).configs;
     let listeners = broker.into_iter().find(|entry| entry.name == text("advertised.listeners"));
     let expected = format!("PLAINTEXT://{}", gateways[0].address);
     assert_eq!(listeners.unwrap().value, Some(text(&expected)));
 
-    let asked = [("max.message.bytes", "10485760"), ("min.insync.replicas", "2")];
-    let created = a.0.call(6, &creation("real", 1, &asked)).topics.remove(0).configs.unwrap();
-    let size = created.into_iter().find(|entry| entry.name == text("max.message.bytes"));
-    assert_eq!(size.unwrap().value, Some(text("1048588")));
-    assert_eq!(a.settings("real"), "max.message.bytes=1048588 min.insync.replicas=1");
+    let ratio = "min.cleanable.dirty.ratio";
+    let asked = [("max.message.bytes", "10485760"), (ratio, "0.1"), ("min.insync.replicas", "2")];
+    let created = a.0.call(6, &creation("real", 1, &asked)).topics.remove(0);
+    assert_eq!(created.replication_factor, 1, "the cluster has one node");
+    let size =
+        created.configs.unwrap().into_iter().find(|entry| entry.name == text("max.message.bytes"));
+    assert_eq!(size.unwrap().value, Some(text("10485760")));
+    assert_eq!(
+        a.settings("real"),
+        format!("max.message.bytes=10485760 {ratio}=0.1 min.insync.replicas=1")
+    );
+    assert_eq!(a.0.append("real", NO_ID, &[&"v".repeat(5 << 20)]), Ok(0));
+
+    let entries = a.0.call(4, &description(TOPIC, "real")).results.remove(0).configs;
+    let explained =
+        entries.into_iter().find(|entry| entry.name == text(ratio)).unwrap().documentation;
+    assert!(explained.unwrap().contains("is 0.0 in effect, not 0.1"));
+    let described = cluster.json(&["topic", "describe", "real"]);
+    assert_eq!([&described["declared"][ratio], &described["settings"][ratio]], ["0.1", "0.0"]);
+    let deviating = described["deviations"].as_array().unwrap().iter().map(|one| &one["setting"]);
+    assert_eq!(Vec::from_iter(deviating), [ratio, "min.insync.replicas", "replication.factor"]);
+    let shown = cluster.ok(&["topic", "describe", "real"]);
+    assert!(shown.contains("replication.factor is 1 in effect, not 3"), "{shown}");
     let changed =
         cluster.quorate(&["topic", "configure", "real", "--set", "min.insync.replicas=3"]);
     let said = String::from_utf8(changed.stderr).unwrap();
     assert!(said.contains("min.insync.replicas is 1 in effect, not 3"), "{said}");
 }
 
+fn the_settings_of_kafka_3_are_accepted(Site { a, .. }: &mut Site) {
+    let asked = [
+        ("message.downconversion.enable", "true"),
+        ("message.format.version", "3.0-IV1"),
+        ("message.timestamp.before.max.ms", "9223372036854775807"),
+        ("message.timestamp.difference.max.ms", "3600000"),
+        ("segment.bytes", "1024"),
+    ];
+    assert_eq!(a.create("three", 1, &asked), Ok(()));
+    assert_eq!(a.settings("three"), asked.map(|(name, value)| format!("{name}={value}")).join(" "));
+    assert_eq!(a.produce("three", 0), Err(InvalidTimestamp));
+    // Kafka 4 would refuse a copy of a topic that lists them.
+    let entries = a.0.call(4, &description(TOPIC, "real")).results.remove(0).configs;
+    assert!(entries.iter().all(|entry| entry.name != text("message.format.version")));
+}
+
 #[test]
 fn new_topics_get_the_same_defaults_through_every_gateway() {
     let Site { a, b, logs, gateways, cluster } = &mut Site::start();
-    assert_eq!(a.create("earlier", -1, &[]), Ok(()));
+    cluster.ok(&["topic", "create", "earlier"]);
     let defaults = [("num.partitions", SET, "3"), ("log.retention.ms", SET, "70000")];
     assert_eq!(a.alter_brokers(&defaults), Ok(()));
     assert_eq!(a.alter_brokers(&[("num.io.threads", SET, "3")]), Err(InvalidConfig));
@@ -143,7 +175,7 @@ fn changing_the_defaults_needs_a_permission() {
     assert_eq!(application.of_brokers(), "");
     assert_eq!(operator.alter_brokers(&edits), Ok(()));
     assert_eq!(application.count("t", true), Ok(2));
-    assert_eq!(application.settings("t"), "retention.bytes=80000");
+    assert_eq!(application.setting("t", "retention.bytes"), ("80000".to_owned(), 3));
     let created = cluster.quorate(&["topic", "create", "plain"]);
     let note = String::from_utf8_lossy(&created.stderr);
     assert!(note.contains("defaults (2 partitions, retention.bytes=80000)"), "{note}");
@@ -153,6 +185,7 @@ fn changing_the_defaults_needs_a_permission() {
     assert_eq!(asked["partition_count"], 2);
     let settings = serde_json::json!({"retention.bytes": "80000", "retention.ms": "1000"});
     assert_eq!(asked["settings"], settings);
+    assert_eq!(asked["inherited"], serde_json::json!({"retention.bytes": "80000"}));
     assert_eq!(user("narrow", "read,create:u").count("u", true), Err(UnknownTopicOrPartition));
     cluster.wait("the reason", |_| gateway.process.output().unwrap().contains("create on u/#"));
 }

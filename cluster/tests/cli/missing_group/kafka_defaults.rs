@@ -1,0 +1,47 @@
+//! A default for topics is raised while a group has no majority.
+
+use kafka_protocol::ResponseError::RequestTimedOut;
+
+use super::{apart, lose_group};
+use crate::{
+    cluster::Cluster,
+    kafka::{
+        harness::Gateway,
+        topics::admin::{Admin, SET},
+    },
+    placement_services::group_of,
+};
+
+const PARTITIONS: u32 = 8;
+
+fn has_age(cluster: &Cluster, log: &str, age_ms: u64) -> bool {
+    let described = cluster.quorate(&["log", "describe", log, "--output", "json"]);
+    serde_json::from_slice(&described.stdout)
+        .is_ok_and(|log: serde_json::Value| log["retention"]["max_age_ms"] == age_ms)
+}
+
+#[test]
+fn a_raised_default_reaches_the_other_groups_at_once_and_the_missing_one_later() {
+    let mut cluster = apart();
+    let first = Gateway::start(&cluster, &[]);
+    let admin = &mut Admin(first.connect());
+    assert_eq!(admin.alter_defaults(&[("log.retention.ms", SET, "600000")]), Ok(()));
+    assert_eq!(admin.create("here", PARTITIONS.cast_signed(), &[]), Ok(()));
+    assert_eq!(admin.create("yonder", 1, &[]), Ok(()));
+    let partitions = (1..PARTITIONS).map(|index| format!("here/{index}"));
+    let logs: Vec<String> = partitions.chain(["here".to_owned(), "yonder".to_owned()]).collect();
+    let (missing, healthy): (Vec<_>, Vec<_>) =
+        logs.iter().partition(|log| group_of(&cluster, log) == 2);
+    assert!(missing.len() > 1 && healthy.iter().any(|log| *log == "here"), "{missing:?}");
+
+    lose_group(&mut cluster);
+    let (error, message) =
+        admin.alter_defaults(&[("log.retention.ms", SET, "900000")]).unwrap_err();
+    assert!(error == RequestTimedOut && message.contains("are stored"), "{error:?}: {message}");
+    drop(first);
+    let _second = Gateway::start(&cluster, &[]);
+    cluster.wait("the other groups", |c| healthy.iter().all(|log| has_age(c, log, 900_000)));
+
+    (4..=5).for_each(|node| cluster.start_node(node));
+    cluster.wait("the missing group", |c| missing.iter().all(|log| has_age(c, log, 900_000)));
+}
