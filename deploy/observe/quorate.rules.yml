@@ -163,6 +163,17 @@ groups:
             `quorate status` names the schedule and the cause. See
             docs/applications/scheduled.md#when-the-log-cant-take-them.
 
+      # The issuers of nodes differ during the rolling restart that changes them.
+      - alert: QuorateLoginsAtRisk
+        expr: max by (cluster) (max_over_time(quorate_alarm{name="logins_at_risk"}[2m])) == 1
+        for: 15m
+        labels: {severity: warn}
+        annotations:
+          summary: A node can't fetch the keys of an identity provider, or the nodes' issuers differ
+          description: >-
+            `quorate status` names the node and the cause. See
+            docs/operating/logins.md#keys.
+
       # The leader knows how far each replica's log matches its own, and which replicas vote.
       - alert: QuorateNoSpareNode
         expr: |

@@ -243,6 +243,17 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateClockWrong",alertstate="firing",cluster="one",severity="warn"}', value: 1}
 
+  - name: logins stay at risk for longer than a rolling restart
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="logins_at_risk"}', values: '1x80'}
+      - {series: 'quorate_alarm{cluster="two",instance="a",name="logins_at_risk"}', values: '1x40 0x39'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 16m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateLoginsAtRisk",alertstate="firing",cluster="one",severity="warn"}', value: 1}
+
   - name: scheduled records stay overdue
     interval: 15s
     input_series:

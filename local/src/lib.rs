@@ -9,6 +9,7 @@
 //! - [`Deadline`]: limits such a wait.
 //! - [`forward`]: the core of every proxy.
 //! - [`relay`]: delays or cuts the path to a cluster, or between its nodes.
+//! - [`issuer`]: an identity provider, which signs the JWTs that a test asks for.
 //! - [`sockets`]: which process is at the other end of a connection.
 //! - [`scratch`]: a folder in memory for the data of tests.
 //! - [`noise()`]: values that are stored uncompressed.
@@ -22,6 +23,7 @@ pub mod builder;
 pub mod config;
 mod deadline;
 pub mod forward;
+pub mod issuer;
 pub mod metrics;
 mod noise;
 pub mod ports;

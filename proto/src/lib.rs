@@ -14,6 +14,7 @@ pub mod groups;
 pub mod hints;
 pub mod kafka;
 pub mod lineage;
+mod logins;
 mod packed;
 pub mod patterns;
 pub mod placement;

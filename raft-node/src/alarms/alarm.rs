@@ -96,6 +96,9 @@ alarms! {
     ClockWrong: "clock_wrong" false 5
         "The clock of a node or of a group is more than a minute from the time on which most voters agree, or they agree on none."
         "Check the time service on the nodes. No record expires early meanwhile.";
+    LoginsAtRisk: "logins_at_risk" false 3
+        "This node has no keys of an identity provider, or has failed to fetch them for 15 minutes; or its `auth.issuers` differ from those of another node."
+        "Give all nodes the same `auth.issuers`, and check that they reach the provider. A node uses the keys that it has for a day.";
     ReplicaBehind: "replica_behind" false 10
         "A replica is behind: it lacks entries that its leader committed a second ago."
         "If the lag is shrinking, wait. Otherwise check that node's disk and network.";

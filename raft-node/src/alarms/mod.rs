@@ -110,6 +110,8 @@ pub struct Sources {
     pub refused_files: Box<dyn Fn() -> Option<String> + Send + Sync>,
     /// Its callers' credentials that expire soon, or have expired.
     pub credentials: Box<dyn Fn() -> Vec<credentials::Expiring> + Send + Sync>,
+    /// Why logins from identity providers fail, or will fail.
+    pub login_trouble: Box<dyn Fn() -> Option<String> + Send + Sync>,
     /// The worst age that an answer to a read reported in the last minute.
     pub worst_age: Known,
     /// Whether this node is drained.
@@ -235,6 +237,7 @@ impl Monitor {
             certificate_left: (self.sources.certificate_left)(),
             refused_files: (self.sources.refused_files)(),
             credentials: (self.sources.credentials)(),
+            login_trouble: (self.sources.login_trouble)(),
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
             archives,

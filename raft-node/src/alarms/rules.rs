@@ -61,6 +61,8 @@ pub struct Facts {
     pub refused_files: Option<String>,
     /// Its callers' credentials that expire soon or have expired, the earliest first.
     pub credentials: Vec<Expiring>,
+    /// Why logins from identity providers fail, or will fail.
+    pub login_trouble: Option<String>,
     /// Appends refused per second in the last minute because too many were in flight.
     pub refused_per_s: Option<f32>,
     /// Mean time of a sync in the last minute.
@@ -103,6 +105,9 @@ impl Facts {
     pub fn evaluate(&self) -> Vec<(About, String)> {
         let mut found = Vec::new();
         let placement = self.placement.as_ref();
+        if let Some(text) = &self.login_trouble {
+            found.push(((AlarmKind::LoginsAtRisk, None, None), text.clone()));
+        }
         for group in &self.groups {
             let id = group.group;
             if group.leaderless && !placement.is_some_and(|facts| facts.is_leaving(id)) {

@@ -8,6 +8,7 @@
 //!   value was set.
 //! - `variables`: recognises mistyped environment variables.
 //! - `values`: checks one value against its key's kind and bounds.
+//! - `issuers`: the entries of `auth.issuers`, and their checks.
 //! - `relations`: checks what must hold between keys.
 //! - `render`: writes the effective configuration as a file.
 //! - `problem`: reports what is wrong, where, and what is allowed; all problems at once.
@@ -16,6 +17,7 @@
 //! accessors in `settings` convert sizes to bytes.
 
 mod file;
+mod issuers;
 mod layers;
 mod problem;
 mod relations;
@@ -32,6 +34,7 @@ pub use quorate_state_machine::store::Compression;
 
 pub use self::{
     file::{Author, ConfigFile},
+    issuers::{IssuerSettings, check_key_url, is_key_url},
     layers::{ENVIRONMENT_PREFIX, Loaded, Origin, Override, Sources, load},
     problem::{ConfigError, Problem},
     settings::*,

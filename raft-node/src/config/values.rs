@@ -6,7 +6,10 @@ use quorate_state_machine::access::PrincipalName;
 use toml::Value;
 use uuid::Uuid;
 
-use super::schema::{Key, Kind, MAX_NODES, NODE_KEYS, nearest_of};
+use super::{
+    issuers::{self, MAX_ISSUERS},
+    schema::{Key, Kind, MAX_NODES, NODE_KEYS, nearest_of},
+};
 use crate::observe::logging;
 
 /// The text of an environment variable or a flag, as the value that a file would have.
@@ -19,20 +22,24 @@ pub(super) fn from_text(key: &Key, text: &str) -> Result<Value, String> {
         Kind::Flag => {
             Ok(text.trim().parse().map_or_else(|_| Value::String(text.to_owned()), Value::Boolean))
         }
-        Kind::Nodes => {
-            let parsed: Result<toml::Table, _> = format!("nodes = {text}").parse();
-            // A line break in the text could have added another key.
-            let alone = parsed.ok().filter(|table| table.len() == 1);
-            alone
-                .and_then(|mut table| table.remove("nodes"))
-                .ok_or_else(|| format!("nodes = {text:?}: must be {}, in TOML", expected(key.kind)))
-        }
+        Kind::Nodes => from_toml(text)
+            .ok_or_else(|| format!("nodes = {text:?}: must be {}, in TOML", expected(key.kind))),
+        Kind::Issuers => from_toml(text).ok_or_else(|| {
+            let example = r#"[{ name = "id", url = "https://id.example.com", audience = "prod" }]"#;
+            format!("{} must be a list in TOML, such as {example}", key.path)
+        }),
         Kind::Principals | Kind::Addresses => {
             let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
             Ok(Value::Array(names.map(|name| Value::String(name.to_owned())).collect()))
         }
         _ => Ok(Value::String(text.to_owned())),
     }
+}
+
+fn from_toml(text: &str) -> Option<Value> {
+    let mut table: toml::Table = format!("value = {text}").parse().ok()?;
+    // A line break in the text could have added another key.
+    table.remove("value").filter(|_| table.is_empty())
 }
 
 /// Converts a duration or a size with a unit, such as `"2s"`, into a number in its key's unit. Any
@@ -78,6 +85,7 @@ pub(super) fn check(path: &str, kind: Kind, value: &Value) -> Result<(), String>
             Value::String(name) => PrincipalName::new(name).err().map(|why| why.to_string()),
             _ => Some(String::new()),
         }),
+        (Kind::Issuers, _) => return issuers::check(value),
         (Kind::Name, Value::String(name)) if is_name(name) => None,
         (Kind::Zone, Value::String(zone)) if is_zone(zone) => None,
         // These two messages leave out the value, which may hold a password.
@@ -165,6 +173,7 @@ pub(super) fn expected(kind: Kind) -> String {
         Kind::Address => "\"host:port\" that other machines can call".to_owned(),
         Kind::LogLevel => "a level in quotes, such as \"info\"".to_owned(),
         Kind::Principals => "a list of names in quotes, such as [\"ann\"]".to_owned(),
+        Kind::Issuers => format!("up to {MAX_ISSUERS} entries with name, url and audience"),
         Kind::Addresses => {
             format!("a list of up to {MAX_NODES} \"host:port\" that other machines can call")
         }

@@ -203,6 +203,7 @@ pub(super) fn prepare<L>(
     host.set_clock(clock.clone());
     host.builds().hold(settings.hold_format_levels);
     host.builds().set_zone(settings.zone.clone());
+    host.builds().set_issuers(access::issuers_digest(&settings.access.issuers));
     host.builds().watch_disk(settings.reserve.clone());
     host.builds().share_layout(me.node_id, layout.clone());
     let peer_client = Arc::new(PeerClient::new(

@@ -117,6 +117,7 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     let Some(parts) = opened else { return Ok(()) };
     rebuild::automatic::forget(&parts.config.data_dir);
     let config = parts.config.clone();
+    access::keep_keys_current(&parts.context, &config.data_dir);
     let servers = serve::start(&parts, &edge, ports).await?;
     tracing::info!(
         node = config.node_id,

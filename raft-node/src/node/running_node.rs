@@ -301,6 +301,10 @@ fn watch(
                 context.access.expiring()
             }
         }),
+        login_trouble: Box::new({
+            let context = context.clone();
+            move || context.access.login_trouble(&context)
+        }),
         certificate_left: Box::new(move || security.certificate_left()),
         worst_age: Box::new(move || {
             let local = reads.replicas.local().into_iter();
@@ -390,6 +394,7 @@ pub(super) fn settings(
             administrators: config.auth.administrators.clone(),
             max_rules_age: Duration::from_secs(config.auth.max_rules_age_s),
             plaintext: config.listen.plaintext == crate::config::Plaintext::Allow,
+            issuers: config.auth.issuers.clone(),
         },
         reserve: Arc::default(),
         placement: PlacementSettings {

@@ -9,7 +9,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{
         Arc, OnceLock,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicU64, Ordering},
     },
 };
 
@@ -47,6 +47,8 @@ pub struct Build {
     pub zone: String,
     /// It is drained, and should not lead.
     pub drained: bool,
+    /// A digest of its setting `auth.issuers`; 0: none.
+    pub issuers: u64,
 }
 
 impl Build {
@@ -57,7 +59,7 @@ impl Build {
             let version = first.version().unwrap_or_default().to_owned();
             let (access, zone) = (AccessRevision(0), String::new());
             let (supported, accepted, drained) = (first, first, false);
-            return Self { version, supported, accepted, access, zone, drained };
+            return Self { version, supported, accepted, access, zone, drained, issuers: 0 };
         };
         Self {
             version: frame.version.clone(),
@@ -66,6 +68,7 @@ impl Build {
             access: AccessRevision(frame.access_revision),
             zone: frame.zone.clone(),
             drained: frame.drained,
+            issuers: frame.issuers,
         }
     }
 
@@ -77,6 +80,7 @@ impl Build {
             access_revision: self.access.0,
             zone: self.zone,
             drained: self.drained,
+            issuers: self.issuers,
             ..pb::Build::default()
         }
     }
@@ -89,6 +93,8 @@ pub struct Builds {
     hold: AtomicBool,
     /// The setting `zone`.
     zone: OnceLock<String>,
+    /// A digest of the setting `auth.issuers`.
+    issuers: AtomicU64,
     /// This node is drained.
     drained: AtomicBool,
     /// This node's replicas.
@@ -124,6 +130,11 @@ impl Builds {
     /// On the second call.
     pub fn set_zone(&self, zone: String) {
         assert!(self.zone.set(zone).is_ok(), "invariant: a node is in one zone");
+    }
+
+    /// Reports this digest of `auth.issuers` from now on.
+    pub fn set_issuers(&self, digest: u64) {
+        self.issuers.store(digest, Ordering::Release);
     }
 
     /// Reports from now on whether this node is drained.
@@ -197,6 +208,7 @@ impl Builds {
             },
             zone: self.zone.get().cloned().unwrap_or_default(),
             drained: self.drained.load(Ordering::Acquire),
+            issuers: self.issuers.load(Ordering::Acquire),
         }
     }
 

@@ -270,6 +270,7 @@ mod tests {
             accepted: FormatLevel(accepted),
             access: Default::default(),
             zone: String::new(),
+            issuers: 0,
             drained: false,
         });
         HeldBack { node, build }

@@ -30,7 +30,7 @@ const SET_ACCESS_REPLICATE: u8 = 32;
 const SET_ACCESS_DELEGATE: u8 = 42;
 /// [`SET_ACCESS_DELEGATE`], with rules about topics, the action `view`, revoked certificates and tokens' times of issue.
 const SET_ACCESS_SAFEGUARDS: u8 = 62;
-/// [`SET_ACCESS_SAFEGUARDS`], with sponsors and the action `own`.
+/// [`SET_ACCESS_SAFEGUARDS`], with sponsors, logins, the action `own`, and prefixes that end with '-' or '_'.
 const SET_ACCESS_SERVICE: u8 = 73;
 
 /// A change of the table of principals.
@@ -205,7 +205,9 @@ impl<'a> AccessView<'a> {
             let exceeds = |granter: &Principal| {
                 granter.limit_exceeded_by(old.as_ref(), new.as_ref()).is_some()
             };
-            if !covered(&old) || !covered(new) || limited.is_some_and(exceeds) {
+            let gains_a_login = new.as_ref().is_some_and(|new| new.gains_a_login(old.as_ref()));
+            let is_too_much = limited.is_some_and(|granter| gains_a_login || exceeds(granter));
+            if !covered(&old) || !covered(new) || is_too_much {
                 return refuse(only_administrators());
             }
             let count = |p: &Option<Principal>| {

@@ -9,6 +9,7 @@ pub(crate) mod commands;
 pub(crate) mod decided;
 mod partitions;
 mod principal;
+mod row;
 mod rules;
 mod sponsors;
 pub(crate) mod storage;
@@ -18,7 +19,7 @@ mod tests;
 
 pub(crate) use self::{
     authorize::{Permission, authorize, check_trim},
-    principal::read_name,
+    row::read_name,
 };
 pub use self::{
     decided::OWNER_ATTRIBUTE,

@@ -1,17 +1,14 @@
-//! Principals, and their stored rows.
+//! Principals, and what they may do.
 
 use std::sync::Arc;
 
 use super::{
     Grant,
-    rules::{Action, Actions, Logs, Rule, SEPARATORS},
+    rules::{Action, Actions, Logs, Rule},
 };
 use crate::{
-    codec::{Input, Malformed, put_text},
     level::FormatLevel,
-    limits::{
-        MAX_REVOKED_CERTIFICATES, MAX_RULES, MAX_TOKENS, check_log_name, check_principal_name,
-    },
+    limits::check_principal_name,
     topic,
     types::{AccessRevision, TimestampMs, checked_name},
 };
@@ -48,6 +45,9 @@ pub struct Token {
     pub expires: TimestampMs,
     /// When the cluster got it. Format levels below 14 don't record that.
     pub issued: Option<TimestampMs>,
+    /// Makes it a login: it stands for the JWTs that this label describes, and can't be presented itself. Only the
+    /// nodes interpret the label.
+    pub login: Option<Box<str>>,
 }
 
 /// A client certificate that nodes refuse. Like tokens, certificates are not checked in apply.
@@ -98,27 +98,6 @@ pub struct Principal {
     pub sponsor: Option<PrincipalName>,
 }
 
-/// Number of both rows' form ([`crate::level`]).
-const FORM: u8 = 1;
-
-/// A principal with a limit on what it stores.
-const FORM_STORED: u8 = 2;
-
-/// A principal with the action `replicate`, and an optional limit on what it stores.
-const FORM_REPLICATE: u8 = 3;
-
-/// Like [`FORM_REPLICATE`], with the action `delegate`.
-const FORM_DELEGATE: u8 = 4;
-
-/// Like [`FORM_DELEGATE`], with a rule about a topic or the action `view`.
-const FORM_SAFEGUARDS: u8 = 5;
-
-/// Like [`FORM_SAFEGUARDS`], with the tokens' times of issue and revoked certificates.
-const FORM_CREDENTIALS: u8 = 6;
-
-/// Like [`FORM_CREDENTIALS`], with a sponsor or the action `own`.
-const FORM_SERVICE: u8 = 7;
-
 /// The row about the table as a whole.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AccessMeta {
@@ -132,37 +111,6 @@ pub struct AccessMeta {
     pub administrators: u64,
     /// The secret that nodes present when they call each other's client API. All zeros: none.
     pub node_secret: [u8; 32],
-}
-
-impl AccessMeta {
-    pub(crate) fn encode(self) -> Vec<u8> {
-        let mut out = vec![FORM, u8::from(self.enforced)];
-        for number in [self.revision.0, self.principals, self.administrators] {
-            out.extend_from_slice(&number.to_le_bytes());
-        }
-        out.extend_from_slice(&self.node_secret);
-        out
-    }
-
-    /// Reads the stored row.
-    ///
-    /// # Errors
-    /// [`Malformed`] if it is damaged, or of a form that this build does not know.
-    pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
-        let mut input = Input(row);
-        input.version(FORM)?;
-        let enforced = input.flag()?;
-        let revision = AccessRevision(input.u64()?);
-        let this = Self {
-            revision,
-            enforced,
-            principals: input.u64()?,
-            administrators: input.u64()?,
-            node_secret: input.array()?,
-        };
-        input.end()?;
-        Ok(this)
-    }
 }
 
 impl Principal {
@@ -274,6 +222,28 @@ impl Principal {
         self.rules.iter().any(|rule| matches!(rule.logs, Logs::Topic(_)))
     }
 
+    /// Whether a rule's prefix ends with '-' or '_'. Earlier format levels have no such rules.
+    #[must_use]
+    pub fn names_a_word_prefix(&self) -> bool {
+        self.rules.iter().any(|rule| rule.logs.is_word_prefix())
+    }
+
+    /// Those of its tokens that are logins.
+    pub fn logins(&self) -> impl Iterator<Item = &Token> {
+        self.tokens.iter().filter(|token| token.login.is_some())
+    }
+
+    /// Whether it has a login that `old` lacks, or that expires later than there. Only an administrator may make that
+    /// change, because whoever claims a subject first gets the calls of that subject's programs.
+    #[must_use]
+    pub fn gains_a_login(&self, old: Option<&Self>) -> bool {
+        self.logins().any(|login| {
+            let is_same = |had: &Token| had.hash == login.hash && had.login == login.login;
+            let mut before = old.iter().flat_map(|old| &old.tokens);
+            !before.any(|had| is_same(had) && login.expires <= had.expires)
+        })
+    }
+
     /// Whether the principal was removed, and its row only remembers revoked certificates. Without the row,
     /// a new principal of that name would accept them.
     #[must_use]
@@ -284,11 +254,15 @@ impl Principal {
             && self.quotas == Quotas::default()
     }
 
-    /// Its row in another group than group 0, which has this level. Apply needs neither times of issue, revoked
-    /// certificates nor the action `own`, so those keep no group that lags in its level from getting the row.
+    /// Its row in another group than group 0, which has this level. Apply needs neither times of issue, labels of
+    /// logins, revoked certificates nor the action `own`, so those keep no group that lags in its level from getting
+    /// the row.
     #[must_use]
     pub fn copy_for(mut self, level: FormatLevel) -> Self {
-        self.tokens.iter_mut().for_each(|token| token.issued = None);
+        for token in &mut self.tokens {
+            token.issued = None;
+            token.login = None;
+        }
         for rule in &mut self.rules {
             rule.actions = rule.actions.iter().filter(|action| *action != Action::Own).collect();
         }
@@ -298,7 +272,7 @@ impl Principal {
         self
     }
 
-    fn has_credential_history(&self) -> bool {
+    pub(super) fn has_credential_history(&self) -> bool {
         !self.revoked_certificates.is_empty()
             || self.tokens.iter().any(|token| token.issued.is_some())
     }
@@ -310,170 +284,9 @@ impl Principal {
 
     /// Whether it needs [`FormatLevel::SERVICE`].
     pub(super) fn needs_service(&self) -> bool {
-        self.sponsor.is_some() || self.names(Action::Own)
+        self.sponsor.is_some()
+            || self.names(Action::Own)
+            || self.names_a_word_prefix()
+            || self.logins().next().is_some()
     }
-
-    fn sponsor_name(&self) -> &str {
-        self.sponsor.as_ref().map_or("", PrincipalName::as_str)
-    }
-
-    /// The form that it requires, if the first two don't suffice.
-    fn later_form(&self) -> Option<u8> {
-        if self.needs_service() {
-            return Some(FORM_SERVICE);
-        }
-        if self.has_credential_history() {
-            return Some(FORM_CREDENTIALS);
-        }
-        if self.needs_safeguards() {
-            return Some(FORM_SAFEGUARDS);
-        }
-        let forms = [(Action::Delegate, FORM_DELEGATE), (Action::Replicate, FORM_REPLICATE)];
-        forms.into_iter().find(|(action, _)| self.names(*action)).map(|(_, form)| form)
-    }
-
-    pub(crate) fn encoded_len(&self) -> usize {
-        let rule = |rule: &Rule| match &rule.logs {
-            Logs::All => 4,
-            Logs::Named(name) | Logs::Below(name) | Logs::Topic(name) => 4 + name.len(),
-        };
-        let quotas = [self.quotas.appends_per_s, self.quotas.bytes_per_s];
-        let form = self.later_form();
-        3 + self.rules.iter().map(rule).sum::<usize>()
-            + 40 * self.tokens.len()
-            + quotas.into_iter().map(crate::codec::option_len).sum::<usize>()
-            + if self.quotas.stored_bytes.is_some() { 8 } else { 0 }
-            + usize::from(form.is_some())
-            + if form >= Some(FORM_CREDENTIALS) { self.credential_history_len() } else { 0 }
-            + if form >= Some(FORM_SERVICE) { 1 + self.sponsor_name().len() } else { 0 }
-    }
-
-    fn credential_history_len(&self) -> usize {
-        let issued = |token: &Token| crate::codec::option_len(token.issued.map(|at| at.0));
-        self.tokens.iter().map(issued).sum::<usize>() + 1 + 16 * self.revoked_certificates.len()
-    }
-
-    pub(crate) fn encode_to(&self, out: &mut Vec<u8>) {
-        let count = |n: usize| u8::try_from(n).expect("limits keep such lists below 256");
-        let plain = if self.quotas.stored_bytes.is_some() { FORM_STORED } else { FORM };
-        let form = self.later_form().unwrap_or(plain);
-        out.extend_from_slice(&[form, count(self.rules.len())]);
-        for rule in &self.rules {
-            out.extend_from_slice(&rule.actions.0.to_le_bytes());
-            let (kind, name): (u8, &str) = match &rule.logs {
-                Logs::All => (0, ""),
-                Logs::Named(name) => (1, name),
-                Logs::Below(prefix) => (2, prefix),
-                Logs::Topic(name) => (3, name),
-            };
-            out.push(kind);
-            put_text(out, name);
-        }
-        out.push(count(self.tokens.len()));
-        for token in &self.tokens {
-            out.extend_from_slice(&token.hash);
-            out.extend_from_slice(&token.expires.0.to_le_bytes());
-        }
-        if form >= FORM_CREDENTIALS {
-            for token in &self.tokens {
-                crate::codec::put_option(out, token.issued.map(|at| at.0));
-            }
-            out.push(count(self.revoked_certificates.len()));
-            for certificate in &self.revoked_certificates {
-                out.extend_from_slice(&certificate.digest);
-                out.extend_from_slice(&certificate.expires.0.to_le_bytes());
-            }
-        }
-        if form >= FORM_SERVICE {
-            put_text(out, self.sponsor_name());
-        }
-        crate::codec::put_option(out, self.quotas.appends_per_s);
-        crate::codec::put_option(out, self.quotas.bytes_per_s);
-        if form >= FORM_REPLICATE {
-            out.push(u8::from(self.quotas.stored_bytes.is_some()));
-        }
-        if let Some(bytes) = self.quotas.stored_bytes {
-            out.extend_from_slice(&bytes.to_le_bytes());
-        }
-    }
-
-    /// Reads a principal and leaves `input` after it.
-    pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let form = match input.u8()? {
-            known @ FORM..=FORM_SERVICE => known,
-            _ => return Err(Malformed("a format version this build does not know")),
-        };
-        let mut this = Self::default();
-        for _ in 0..input.u8()? {
-            let actions = input.u16()?;
-            let known = Actions::from_iter(Action::ALL.iter().copied()).0;
-            if actions & !known != 0 {
-                return Err(Malformed("an action this build does not know"));
-            }
-            let (kind, name) = (input.u8()?, input.text()?);
-            let logs = match kind {
-                0 if name.is_empty() => Logs::All,
-                1 => Logs::Named(name.into()),
-                2 if name.ends_with(SEPARATORS) => Logs::Below(name.into()),
-                3 if form >= FORM_SAFEGUARDS => Logs::Topic(name.into()),
-                _ => return Err(Malformed("a rule about no logs")),
-            };
-            if logs != Logs::All && check_log_name(name).is_err() {
-                return Err(Malformed("a rule about a name that no log can have"));
-            }
-            this.rules.push(Rule { actions: Actions(actions), logs });
-        }
-        for _ in 0..input.u8()? {
-            let (hash, expires) = (input.array()?, TimestampMs(input.u64()?));
-            this.tokens.push(Token { hash, expires, issued: None });
-        }
-        if form >= FORM_CREDENTIALS {
-            for token in &mut this.tokens {
-                token.issued = input.option()?.map(TimestampMs);
-            }
-            for _ in 0..input.u8()? {
-                let digest = input.array()?;
-                let expires = TimestampMs(input.u64()?);
-                this.revoked_certificates.push(RevokedCertificate { digest, expires });
-            }
-        }
-        if form >= FORM_SERVICE {
-            let name = Some(input.text()?).filter(|name| !name.is_empty());
-            let sponsor = name.map(PrincipalName::new).transpose();
-            this.sponsor = sponsor.map_err(|_| Malformed("no valid name of a principal"))?;
-        }
-        this.quotas.appends_per_s = input.option()?;
-        this.quotas.bytes_per_s = input.option()?;
-        if this.later_form() != (form >= FORM_REPLICATE).then_some(form) {
-            return Err(Malformed("an action this build does not know"));
-        }
-        if form == FORM_STORED || form >= FORM_REPLICATE && input.flag()? {
-            this.quotas.stored_bytes = Some(input.u64()?);
-        }
-        if this.rules.len() > MAX_RULES
-            || this.tokens.len() > MAX_TOKENS
-            || this.revoked_certificates.len() > MAX_REVOKED_CERTIFICATES
-        {
-            return Err(Malformed("a principal beyond its limits"));
-        }
-        Ok(this)
-    }
-
-    /// Reads a stored row.
-    ///
-    /// # Errors
-    /// [`Malformed`] if it is damaged, or of a form that this build does not know.
-    pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
-        let mut input = Input(row);
-        let this = Self::read(&mut input)?;
-        input.end()?;
-        Ok(this)
-    }
-}
-
-/// Reads the name of a principal from a command.
-pub(crate) fn read_name<'a>(input: &mut Input<'a>) -> Result<&'a str, Malformed> {
-    let name = input.text()?;
-    check_principal_name(name).map_err(|_| Malformed("no valid name of a principal"))?;
-    Ok(name)
 }

@@ -115,16 +115,34 @@ pub enum Logs {
 /// Characters that a prefix may end with.
 pub(super) const SEPARATORS: [char; 3] = ['/', ':', '.'];
 
+/// Further ones, only for rules. Links and archives store their patterns in forms that lack them.
+pub(super) const WORD_SEPARATORS: [char; 2] = ['-', '_'];
+
 /// Why a text names no set of logs.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} names no logs: write an exact name, a prefix that ends with '/', ':' or '.' and a '*' \
-     (orders/*), a topic with its partitions (orders/#), or '*' alone"
+     (orders/*), a topic with its partitions (orders/#), or '*' alone. In a principal's rule, a \
+     prefix may also end with '-' or '_'"
 )]
 pub struct NoLogs(pub String);
 
 impl Logs {
-    /// Reads what [`fmt::Display`] writes.
+    /// Reads what [`fmt::Display`] writes for a principal's rule.
+    pub fn parse_for_rule(text: &str) -> Result<Self, NoLogs> {
+        match text.strip_suffix('*') {
+            Some(prefix) if prefix.ends_with(WORD_SEPARATORS) && check_log_name(prefix).is_ok() => {
+                Ok(Self::Below(prefix.into()))
+            }
+            _ => Self::parse(text),
+        }
+    }
+
+    pub(super) fn is_word_prefix(&self) -> bool {
+        matches!(self, Self::Below(prefix) if prefix.ends_with(WORD_SEPARATORS))
+    }
+
+    /// Reads the pattern of a link, an archive or an export.
     pub fn parse(text: &str) -> Result<Self, NoLogs> {
         let wrong = || NoLogs(text.to_owned());
         if let Some(name) = text.strip_suffix(topic::SUFFIX) {

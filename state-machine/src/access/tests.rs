@@ -6,7 +6,7 @@ use crate::{level::FormatLevel, limits::MAX_TOKENS, types::TimestampMs};
 fn principal(rules: &[(&[Action], &str)]) -> Principal {
     let rules = rules.iter().map(|(actions, logs)| Rule {
         actions: actions.iter().copied().collect(),
-        logs: Logs::parse(logs).unwrap(),
+        logs: Logs::parse_for_rule(logs).unwrap(),
     });
     Principal { rules: rules.collect(), ..Principal::default() }
 }
@@ -127,9 +127,24 @@ fn a_group_below_level_15_gets_a_row_that_it_can_store() {
     assert_eq!(original.clone().copy_for(FormatLevel::SERVICE).sponsor, original.sponsor);
 }
 
+#[test]
+fn only_the_prefix_of_a_rule_may_end_with_a_dash_or_an_underscore() {
+    for text in ["team-*", "team_*"] {
+        assert_eq!(Logs::parse_for_rule(text).unwrap().to_string(), text);
+        assert_eq!(Logs::parse(text), Err(NoLogs(text.to_owned())));
+    }
+    assert!(Logs::parse_for_rule("team*").is_err() && Logs::parse_for_rule("a b-*").is_err());
+    let team = principal(&[(&[Action::Read], "team-*")]);
+    for (log, expected) in [("team-a", true), ("team-a/#", true), ("team", false), ("teams", false)]
+    {
+        assert_eq!(team.may(Action::Read, Some(log)), expected, "{log}");
+    }
+    assert!(team.needs_service());
+}
+
 fn logs() -> impl Strategy<Value = Logs> {
-    prop_oneof![Just("*".to_owned()), "[a1/]{1,4}", "[a1/]{0,3}/\\*", "[a1/]{1,3}/#"]
-        .prop_map(|text| Logs::parse(&text).expect("such texts name logs"))
+    prop_oneof![Just("*".to_owned()), "[a1/]{1,4}", "[a1/]{0,3}[/_-]\\*", "[a1/]{1,3}/#"]
+        .prop_map(|text| Logs::parse_for_rule(&text).expect("such texts name logs"))
 }
 
 proptest! {
@@ -141,7 +156,7 @@ proptest! {
     #[test]
     fn a_row_reads_back_and_damage_is_no_panic(
         rules in prop::collection::vec((0..1_u16 << 15, logs()), 0..9),
-        expires in prop::collection::vec(any::<u64>(), 0..=MAX_TOKENS),
+        tokens in prop::collection::vec((any::<u64>(), prop::option::weighted(0.1, ".{1,100}")), 0..=MAX_TOKENS),
         issued in any::<Option<u64>>(),
         revoked in prop::collection::vec(any::<([u8; 8], u64)>(), 0..3),
         quota in any::<Option<u64>>(),
@@ -151,11 +166,16 @@ proptest! {
         bits in 1..=u8::MAX,
     ) {
         let rules = rules.into_iter().map(|(actions, logs)| Rule { actions: Actions(actions), logs });
-        let token = |expires| Token { hash: [7; 32], expires: TimestampMs(expires), issued: issued.map(TimestampMs) };
+        let token = |(expires, login): (u64, Option<String>)| Token {
+            hash: [7; 32],
+            expires: TimestampMs(expires),
+            issued: issued.map(TimestampMs),
+            login: login.map(Into::into),
+        };
         let certificate = |(digest, expires)| RevokedCertificate { digest, expires: TimestampMs(expires) };
         let principal = Principal {
             rules: rules.collect(),
-            tokens: expires.into_iter().map(token).collect(),
+            tokens: tokens.into_iter().map(token).collect(),
             quotas: Quotas { appends_per_s: quota, bytes_per_s: None, stored_bytes },
             revoked_certificates: revoked.into_iter().map(certificate).collect(),
             sponsor: sponsor.map(|name| PrincipalName::new(&name).unwrap()),

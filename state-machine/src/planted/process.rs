@@ -33,6 +33,7 @@ pub const FAULTS: &[(&str, &str)] = &[
     ("no_leadership_confirmation", "a leader proves ages without asking whether it leads"),
     ("no_wait_for_apply", "a read doesn't wait until what it must reflect is applied"),
     ("token_ignored", "a read doesn't wait for the position that its client has seen"),
+    ("login_expiry_ignored", "a JWT that was verified once is accepted after it has expired"),
     ("own_clock_counts_as_agreed", "a leader dates records by its own clock"),
     ("skip_counts_as_age", "a jump of the group's clock ages records and rows"),
     ("producers_ignore_skips", "a jump of the group's clock makes logs forget their producers"),

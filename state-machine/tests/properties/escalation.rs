@@ -9,36 +9,59 @@ use proptest::{
     sample::{select, subsequence},
 };
 use quorate_state_machine::{
-    access::{Action, Logs, Principal, PrincipalName, Quotas, Rule},
+    access::{Action, Logs, Principal, PrincipalName, Quotas, Rule, Token},
     apply::ApplyItem,
     command::{AccessChange, Command, RaiseLevel},
     level::FormatLevel,
-    types::{AccessRevision, LogIndex, LogPoint, Term},
+    types::{AccessRevision, LogIndex, LogPoint, Term, TimestampMs},
 };
 
 use super::{replicas::apply, stream::pack};
 
 const NAMES: [&str; 3] = ["ann", "bob", "eve"];
-const LOGS: [&str; 4] = ["a", "a/b", "a/b/c", "z"];
+const LOGS: [&str; 5] = ["a", "a-b", "a/b", "a/b/c", "z"];
 
 type Table = BTreeMap<&'static str, Principal>;
 
 fn rule(actions: &[Action], logs: &str) -> Rule {
-    Rule { actions: actions.iter().copied().collect(), logs: Logs::parse(logs).expect("a pattern") }
+    Rule {
+        actions: actions.iter().copied().collect(),
+        logs: Logs::parse_for_rule(logs).expect("a pattern"),
+    }
+}
+
+fn login() -> impl Strategy<Value = Token> {
+    (0..2_u8, 1..3_u64).prop_map(|(subject, expires)| Token {
+        hash: [subject; 32],
+        expires: TimestampMs(expires),
+        issued: None,
+        login: Some(format!("issuer sub {subject}").into()),
+    })
+}
+
+/// Until when each subject can log in as this principal.
+fn logins(principal: Option<&Principal>) -> [u64; 2] {
+    let mut until = [0; 2];
+    for token in principal.iter().flat_map(|principal| &principal.tokens) {
+        until[usize::from(token.hash[0])] = token.expires.0;
+    }
+    until
 }
 
 fn principal() -> impl Strategy<Value = Principal> {
     let limit = || option::weighted(0.7, 1..4_u64);
     let actions =
         subsequence(vec![Action::View, Action::Read, Action::Append, Action::Create], 1..3);
-    let rules = vec((actions, select(vec!["*", "a", "a/*"])), 0..3);
+    let rules = vec((actions, select(vec!["*", "a", "a/*", "a-*"])), 0..3);
     let of_cluster = select(vec![Action::Access, Action::Access, Action::Access, Action::Operate]);
-    (rules, of_cluster, [limit(), limit(), limit()]).prop_map(|(rules, of_cluster, limits)| {
+    let limits = [limit(), limit(), limit()];
+    let login = option::weighted(0.3, login());
+    (rules, of_cluster, limits, login).prop_map(|(rules, of_cluster, limits, login)| {
         let rules = rules.iter().map(|(actions, logs)| rule(actions, logs));
         let [appends_per_s, bytes_per_s, stored_bytes] = limits;
         Principal {
             rules: rules.chain([rule(&[of_cluster], "*")]).collect(),
-            tokens: Vec::new(),
+            tokens: login.into_iter().collect(),
             revoked_certificates: Vec::new(),
             sponsor: None,
             quotas: Quotas { appends_per_s, bytes_per_s, stored_bytes },
@@ -110,6 +133,8 @@ proptest! {
             let (caller, old) = (table.get(by), table.get(name));
             let mut both = powers(new.as_ref()).into_iter().zip(powers(caller));
             prop_assert!(both.all(|(given, had)| given <= had), "{caller:?} has made {new:?}");
+            let mut subjects = logins(new.as_ref()).into_iter().zip(logins(old));
+            prop_assert!(subjects.all(|(after, before)| after <= before), "{by} has added a login to {old:?}");
             // Its logs outlast its rules.
             let stores = |p: Option<&Principal>| p.and_then(|p| p.quotas.stored_bytes).unwrap_or(u64::MAX);
             let creates = caller.is_some_and(|p| LOGS.iter().any(|log| p.may(Action::Create, Some(log))));

@@ -1,6 +1,6 @@
 //! The record of a change of principals, for the audit log.
 
-use quorate_proto::admin::v1::AccessOrigin;
+use quorate_proto::admin::v1::{AccessOrigin, Login};
 use quorate_state_machine::{
     access::{Action, Principal, PrincipalName, Rule, Token},
     batch::{self, RecordRef},
@@ -8,7 +8,25 @@ use quorate_state_machine::{
 };
 use serde_json::{Value, json};
 
-use super::{revocation::Revocation, table::Table};
+use super::{ApiError, logins::LoggedIn, revocation::Revocation, table::Table};
+
+/// Who has made a change.
+#[derive(Clone, Copy)]
+pub(super) struct Author<'a> {
+    pub name: &'a str,
+    /// Many people may log in as one principal.
+    pub jwt: Option<&'a LoggedIn>,
+}
+
+impl<'a> Author<'a> {
+    pub(super) fn named(name: &'a str) -> Self {
+        Self { name, jwt: None }
+    }
+}
+
+fn described_login(login: &Login) -> Value {
+    json!({ "issuer": login.issuer, "claim": login.claim, "value": login.value })
+}
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
@@ -20,8 +38,13 @@ fn described(principal: &Principal) -> Value {
         format!("{} on {}", actions.join(","), rule.logs)
     };
     // The id is the one that `quorate access show` prints.
-    let token =
-        |token: &Token| json!({ "id": hex(&token.hash[..4]), "expires_ms": token.expires.0 });
+    let token = |token: &Token| {
+        let mut entry = json!({ "id": hex(&token.hash[..4]), "expires_ms": token.expires.0 });
+        if let Some(login) = token.login.as_deref().and_then(Login::from_label) {
+            entry["login"] = described_login(&login);
+        }
+        entry
+    };
     json!({
         "rules": principal.rules.iter().map(rule).collect::<Vec<_>>(),
         "tokens": principal.tokens.len(),
@@ -36,14 +59,14 @@ fn described(principal: &Principal) -> Value {
 /// The audit record for `by`'s change to the table `before`. Earlier records show each principal's
 /// previous state. `quorate access copy` reads these records.
 pub(super) fn record(
-    by: &str,
+    by: Author<'_>,
     origin: Option<&AccessOrigin>,
     before: &Table,
     changes: &[(PrincipalName, Option<Principal>)],
     revocations: &[Revocation],
     enforced: bool,
     now_ms: u64,
-) -> Batch {
+) -> Result<Batch, ApiError> {
     let change = |(name, new): &(PrincipalName, Option<Principal>)| {
         let mut change = new.as_ref().map_or_else(|| json!({ "removed": true }), described);
         change["principal"] = name.as_str().into();
@@ -54,11 +77,15 @@ pub(super) fn record(
     };
     let mut document = json!({
         "time_ms": now_ms,
-        "by": by,
+        "by": by.name,
         "enforced": enforced,
         "was_enforced": before.enforced,
         "changes": changes.iter().map(change).collect::<Vec<_>>(),
     });
+    if let Some(jwt) = by.jwt {
+        document["subject"] = jwt.subject().into();
+        document["login"] = described_login(jwt.login());
+    }
     if let Some(origin) = origin {
         document["origin"] =
             json!({ "cluster_id": hex(&origin.cluster_id), "audit_offset": origin.audit_offset });
@@ -69,5 +96,10 @@ pub(super) fn record(
     }
     let text = document.to_string();
     let record = RecordRef { value: text.as_bytes(), ..RecordRef::default() };
-    Batch::validate(batch::encode([record]), None).expect("one record is a valid batch")
+    Batch::validate(batch::encode([record]), None).map_err(|why| {
+        ApiError::invalid(format!(
+            "the change is too large for one record of the audit log ({why}). Nothing was changed; \
+             change fewer principals at a time"
+        ))
+    })
 }

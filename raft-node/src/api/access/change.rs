@@ -18,7 +18,7 @@ use quorate_state_machine::{
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError, levels},
-    Caller, Table, audit, revocation,
+    Caller, Table, audit, labels, revocation,
     service::{ANSWER_WITHIN, rule},
 };
 use crate::{
@@ -40,11 +40,18 @@ fn principal(wire: &wire::Principal) -> Result<(PrincipalName, Principal), ApiEr
         let hash = token.sha256.as_ref().try_into();
         let hash =
             hash.map_err(|_| ApiError::invalid("a token is given by its SHA-256, 32 bytes"))?;
-        Ok::<_, ApiError>(Token { hash, expires: TimestampMs(token.expires_ms), issued: None })
+        Ok::<_, ApiError>(Token {
+            hash,
+            expires: TimestampMs(token.expires_ms),
+            issued: None,
+            login: None,
+        })
     };
-    for (what, count, most) in
-        [("rules", wire.rules.len(), MAX_RULES), ("tokens", wire.tokens.len(), MAX_TOKENS)]
-    {
+    for (what, count, most) in [
+        ("rules", wire.rules.len(), MAX_RULES),
+        ("tokens", wire.tokens.len(), MAX_TOKENS),
+        ("logins", wire.logins.len(), MAX_TOKENS),
+    ] {
         if count > most {
             let message =
                 format!("{name} would have {count} {what}; a principal has at most {most}");
@@ -223,6 +230,7 @@ impl Admin {
             let (name, mut new) = principal(wire)?;
             // Programs of earlier releases don't know these fields, and must not take them away.
             let old = table.principals.get(&name);
+            labels::attach(&mut new, &wire.logins, old)?;
             if wire.stored_bytes.is_none() {
                 new.quotas.stored_bytes = old.and_then(|old| old.quotas.stored_bytes);
             }
@@ -236,12 +244,14 @@ impl Admin {
         let new = || changes.iter().filter_map(|(_, new)| new.as_ref());
         let limits_storage = new().any(|new| new.quotas.stored_bytes.is_some());
         let names = |action| new().any(|new| new.names(action));
+        let has_word_prefix = new().any(Principal::names_a_word_prefix);
         let used = [
             (limits_storage, FormatLevel::CURSORS, "a limit on stored bytes"),
             (names(Action::Replicate), FormatLevel::MIRRORS, "the action replicate"),
             (names(Action::Delegate), FormatLevel::KAFKA, "the action delegate"),
             (names(Action::View), FormatLevel::SAFEGUARDS, "the action view"),
             (new().any(|new| new.names_a_topic()), FormatLevel::SAFEGUARDS, "a rule about a topic"),
+            (has_word_prefix, FormatLevel::SERVICE, "a prefix that ends with '-' or '_'"),
         ];
         for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {
             // All groups get the table, and none may find something in it that it does not know.
@@ -259,8 +269,12 @@ impl Admin {
         }
         // The other groups get the table without these, as long as they lack the level.
         let has_sponsors = new().any(|new| new.sponsor.is_some());
-        for (is_used, what) in [(names(Action::Own), "the action own"), (has_sponsors, "a sponsor")]
-        {
+        let has_logins = new().any(|new| new.logins().next().is_some());
+        for (is_used, what) in [
+            (names(Action::Own), "the action own"),
+            (has_sponsors, "a sponsor"),
+            (has_logins, "a login"),
+        ] {
             if is_used {
                 levels::needs(context, GroupId(0), FormatLevel::SERVICE, what).await?;
             }
@@ -268,6 +282,7 @@ impl Admin {
         if changes.is_empty() && !certificates_revoked && request.enforced.is_none() {
             return Err(ApiError::invalid("the request changes nothing"));
         }
+        labels::check(&table, &caller, &changes)?;
         if let Some(owner) = table.robbed(&changes) {
             let message = format!("a token in the request belongs to {owner:?}: issue a new one");
             return Err(ApiError::invalid(message));
@@ -300,7 +315,7 @@ impl Admin {
             &revocations,
             enforced,
             now_ms,
-        );
+        )?;
         // The groups check neither tokens nor certificates.
         let concerns_no_group = match changes.is_empty() {
             true => certificates_revoked,

@@ -82,7 +82,7 @@ fn first_table(context: &Context) -> Option<AccessChange> {
     let changes: Vec<_> =
         administrators.iter().map(|name| (name.clone(), Some(principal.clone()))).collect();
     let audit = audit::record(
-        "the configuration",
+        audit::Author::named("the configuration"),
         None,
         &Table::default(),
         &changes,
@@ -90,13 +90,15 @@ fn first_table(context: &Context) -> Option<AccessChange> {
         true,
         context.access.clock.wall_ms(),
     );
+    let audit =
+        audit.inspect_err(|error| tracing::error!("auth.administrators: {}", error.0.message));
     Some(AccessChange {
         expected: AccessRevision(0),
         revision: None,
         enforced: true,
         node_secret: rand::random(),
         changes,
-        audit: Some(audit),
+        audit: Some(audit.ok()?),
     })
 }
 

@@ -12,6 +12,7 @@ use tonic::{Extensions, Request, metadata::MetadataMap};
 
 use super::{
     super::errors::ApiError,
+    logins::Jwt,
     table::{KnownToken, Table},
     uses::{Use, Uses, is_time_to_note},
 };
@@ -30,6 +31,8 @@ pub struct Credentials {
     began: Option<Instant>,
     /// The token's hash. `Err`: the header holds none.
     token: Option<Result<[u8; 32], ()>>,
+    /// The token itself, if it has the form of a JWT.
+    jwt: Option<Jwt>,
     /// The principal for which the caller wants to act. `Err`: the header names none.
     acting_for: Option<Result<PrincipalName, ()>>,
     /// The certificate that this principal has presented to the caller.
@@ -76,12 +79,17 @@ impl Credentials {
         let connection = extensions.get::<ClientInfo>();
         let peer = connection.map(|info| info.peer.clone());
         let line = connection.map(|info| info.progress.clone());
-        let token = metadata.get("authorization").map(|header| {
+        let text = metadata.get("authorization").map(|header| {
             let header = header.to_str().map_err(drop)?;
             let (scheme, token) = header.split_once(' ').ok_or(())?;
             let bearer = scheme.eq_ignore_ascii_case("bearer");
-            bearer.then(|| Sha256::digest(token.trim()).into()).ok_or(())
+            bearer.then(|| token.trim()).ok_or(())
         });
+        let token = text.map(|text| text.map(|text| <[u8; 32]>::from(Sha256::digest(text))));
+        let jwt = match (text, token) {
+            (Some(Ok(text)), Some(Ok(hash))) => Jwt::of(text, hash),
+            _ => None,
+        };
         let acting_for = metadata
             .get(ACTING_FOR)
             .map(|header| PrincipalName::new(header.to_str().map_err(drop)?).map_err(drop));
@@ -91,7 +99,7 @@ impl Credentials {
             .map(|header| header.to_str().map_err(drop)?.parse::<Presented>().map_err(drop));
         let began = token.is_some().then(runtime::now);
         let relayed = Relayed::of(metadata);
-        Self { peer, began, token, acting_for, acting_for_certificate, relayed, line }
+        Self { peer, began, token, jwt, acting_for, acting_for_certificate, relayed, line }
     }
 
     pub(super) fn peer(&self) -> Option<&Peer> {
@@ -137,6 +145,16 @@ impl Credentials {
         matches!(&self.token, Some(Ok(hash)) if !table.tokens.contains_key(hash))
     }
 
+    /// Its JWT. Any text can be a token of the cluster, so a known one is no JWT.
+    pub(super) fn jwt(&self, table: &Table) -> Option<&Jwt> {
+        self.jwt.as_ref().filter(|_| self.has_unknown_token(table))
+    }
+
+    /// Whether its token has the form of a JWT.
+    pub(super) fn may_have_jwt(&self) -> bool {
+        self.jwt.is_some()
+    }
+
     /// Whether the caller is a node of the cluster.
     pub(super) fn is_node(&self, table: &Table) -> bool {
         matches!((&self.token, table.node_token), (Some(Ok(shown)), Some(known)) if *shown == known)
@@ -154,7 +172,7 @@ impl Credentials {
         token.has_successor && lifetime.is_short() && began_ms < lifetime.warns_from_ms()
     }
 
-    /// The authenticated principal. A token takes precedence over a certificate, which may belong
+    /// The principal of a caller without a JWT. A token takes precedence over a certificate, which may belong
     /// to the machine rather than the program.
     pub(super) fn principal(
         &self,

@@ -144,6 +144,7 @@ impl Request {
             hash: self.token,
             expires: TimestampMs(self.expires_ms),
             issued: None,
+            login: None,
         });
         new
     }
@@ -166,12 +167,13 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
     let new = request.administrator(old, now_ms);
     let changes = vec![(request.principal.clone(), Some(new))];
     let by = format!("quorate-node --grant-admin on node {}", context.node_id);
+    let by = audit::Author::named(&by);
     let change = AccessChange {
         expected: table.revision,
         revision: None,
         enforced: table.enforced,
         node_secret: rand::random(),
-        audit: Some(audit::record(&by, None, &table, &changes, &[], table.enforced, now_ms)),
+        audit: Some(audit::record(by, None, &table, &changes, &[], table.enforced, now_ms)?),
         changes: revocation::rows(&table, &changes, &[], group.state().level(), now_ms)?,
     };
     let command = Authorized { command: change.into(), answer: Some, line: None };
@@ -271,6 +273,7 @@ mod tests {
             hash: [hash; 32],
             expires: TimestampMs(expires),
             issued: None,
+            login: None,
         };
         let mut old = Principal::default();
         old.quotas.appends_per_s = Some(7);

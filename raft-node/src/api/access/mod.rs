@@ -5,6 +5,9 @@
 //! (`quorate_state_machine::access`), which is what a revocation relies on.
 //!
 //! - `credentials`: a call's credentials, a certificate or a token.
+//! - `logins`: verifies the JWTs of identity providers; `identity`: whom any credentials stand for.
+//! - `labels`: logins in changes of principals.
+//! - `caller`: the result of an authorization.
 //! - `strangers`: refuses a call before its requests are read.
 //! - `certificates`: refuses revoked certificates; `revocation`: revokes them.
 //! - `uses`: the credentials in use that expire soon.
@@ -20,12 +23,16 @@
 //! - `audit`: the record of a change.
 //! - `service`: the RPCs that show principals; `change`: the one that changes them.
 mod audit;
+mod caller;
 mod certificates;
 mod change;
 mod copy;
 mod credentials;
 mod exclusive;
 pub mod grant;
+mod identity;
+mod labels;
+mod logins;
 mod needs;
 mod outdated;
 mod partitions;
@@ -52,32 +59,34 @@ use parking_lot::RwLock;
 use quorate_proto::v1::ErrorKind;
 use quorate_state_machine::{
     access::{Action, Grant, NamedLog, Principal, PrincipalName},
-    command::{self, Command},
-    outcome::Accepted,
+    command::Command,
     types::GroupId,
 };
-use quorate_tls::line::Progress;
-use quorate_tls::presented::CertificateId;
 use tokio::sync::Notify;
 use tonic::Request;
 
 pub use self::{
+    caller::{Authorized, Caller},
     copy::{copy_to, maintain},
     credentials::Credentials,
+    logins::{issuers_digest, keep_keys_current},
     needs::{Need, Needs},
     ports::{Port, report as report_open_ports},
 };
-pub(super) use self::{needs::needs, outdated::GroupRules};
 use self::{
+    identity::Identity,
+    logins::Logins,
     partitions::Partitions,
     quota::Spent,
     refusals::{check_delegate, not_allowed},
     table::Table,
     uses::Uses,
 };
-use super::{cluster_check, context::Context, errors::ApiError, relay::Relayed};
+pub(super) use self::{needs::needs, outdated::GroupRules};
+use super::{cluster_check, context::Context, errors::ApiError};
 use crate::{
     clock::{BootInstant, Clock},
+    config::IssuerSettings,
     observe::metrics::Name,
 };
 
@@ -90,6 +99,8 @@ pub struct AccessSettings {
     pub max_rules_age: Duration,
     /// Whether the ports accept connections without TLS.
     pub plaintext: bool,
+    /// The identity providers whose JWTs are accepted.
+    pub issuers: Vec<IssuerSettings>,
 }
 
 /// Authorizes all calls. One per node.
@@ -103,81 +114,11 @@ pub struct Access {
     partitions: Partitions,
     spent: Spent,
     uses: Uses,
+    logins: Logins,
     /// What `--grant-admin` has asked for. Its token can read here while the change waits for a majority.
     granted: OnceLock<grant::Request>,
     /// On a salvaged node, this decides instead of the table.
     salvage: OnceLock<salvage::Readers>,
-}
-
-/// An authorized caller. Only [`Access`] creates one.
-#[derive(Clone, Debug)]
-pub struct Caller {
-    /// Whose rules apply. `None`: there are none that could refuse it.
-    principal: Option<PrincipalName>,
-    /// The name that it presented although none was required, for the audit log.
-    shown: Option<PrincipalName>,
-    /// The hash of the token that it presented.
-    token: Option<[u8; 32]>,
-    /// The client certificate that it presented.
-    certificate: Option<CertificateId>,
-    /// Set if another node has relayed the call.
-    pub(super) relayed: Option<Relayed>,
-    line: Option<Progress>,
-}
-
-/// A command from an authorized caller.
-#[derive(Debug)]
-pub struct Authorized<A> {
-    pub(super) command: Command,
-    /// Takes the command's answer out of its outcome.
-    pub(super) answer: fn(Accepted) -> Option<A>,
-    /// The caller's line, if it has one.
-    pub(super) line: Option<Progress>,
-}
-
-impl Caller {
-    fn unrestricted(shown: Option<PrincipalName>) -> Self {
-        Self { principal: None, shown, token: None, certificate: None, relayed: None, line: None }
-    }
-
-    /// Adds how its call has arrived.
-    fn arriving_with(self, credentials: &Credentials) -> Self {
-        Self {
-            certificate: credentials.certificate_id(),
-            relayed: credentials.relayed.clone(),
-            line: credentials.line.clone(),
-            ..self
-        }
-    }
-
-    /// The author of a change.
-    fn author(&self) -> &str {
-        self.known_as().unwrap_or("an anonymous caller")
-    }
-
-    /// The name that it has presented, whether or not one was required.
-    pub(super) fn known_as(&self) -> Option<&str> {
-        self.principal.as_ref().or(self.shown.as_ref()).map(PrincipalName::as_str)
-    }
-
-    /// The command on behalf of this caller.
-    #[must_use]
-    pub fn asks<R: command::Request>(&self, request: R) -> Authorized<R::Answer> {
-        let command = request.into();
-        let command = match &self.principal {
-            Some(principal) => {
-                Command::As { principal: principal.clone(), command: Box::new(command) }
-            }
-            None => command,
-        };
-        Authorized { command, answer: R::answer, line: self.line.clone() }
-    }
-
-    /// Its name. `None` if authentication isn't required.
-    #[must_use]
-    pub fn name(&self) -> Option<&str> {
-        self.principal.as_ref().map(PrincipalName::as_str)
-    }
 }
 
 impl Access {
@@ -185,6 +126,7 @@ impl Access {
     #[must_use]
     pub fn new(settings: AccessSettings, clock: Arc<dyn Clock>) -> Self {
         Self {
+            logins: Logins::new(&settings.issuers),
             settings,
             clock,
             table: RwLock::default(),
@@ -313,10 +255,10 @@ impl Access {
         self.check_certificate(&table, credentials)?;
         if self.is_open(&table) {
             self.check_still_open(context, &table)?;
-            let shown = request
-                .is_audited()
-                .then(|| credentials.principal(&table, &self.uses, self.clock.wall_ms()));
-            return Ok(Caller::unrestricted(shown.and_then(Result::ok)));
+            // Only a node can tell whom a JWT stands for, so `WhoAmI` has to show that here too.
+            let is_wanted = request.is_audited() || credentials.jwt(&table).is_some();
+            let shown = is_wanted.then(|| self.identity(&table, credentials)).and_then(Result::ok);
+            return Ok(shown.map_or_else(|| Caller::unrestricted(None), Identity::unrestricted));
         }
         let mut needs = Vec::new();
         request.needs(&mut needs);
@@ -335,15 +277,15 @@ impl Access {
         if granted.is_some_and(|grant| grant.is_waiting()) {
             return Ok(Caller::unrestricted(None));
         }
-        let name = match relayed_for {
-            Some(name) => name,
+        let Identity { name, jwt } = match relayed_for {
+            Some(name) => Identity::named(name),
             None => {
-                let own = credentials.principal(&table, &self.uses, self.clock.wall_ms())?;
+                let own = self.identity(&table, credentials)?;
                 match credentials.acting_for()? {
                     Some(other) => {
-                        check_delegate(&table, &own, &needs)?;
+                        check_delegate(&table, &own.name, &needs)?;
                         self.check_delegated_certificate(&table, credentials, &other)?;
-                        other
+                        Identity::named(other)
                     }
                     None => own,
                 }
@@ -354,7 +296,7 @@ impl Access {
             let first = self.settings.administrators.contains(&name);
             let need = needs.first().unwrap_or(&(Action::Observe, None));
             return match first {
-                true => Ok(Caller::unrestricted(Some(name))),
+                true => Ok(Identity { name, jwt }.unrestricted()),
                 false => Err(not_allowed(name.as_str(), need)),
             };
         }
@@ -400,6 +342,7 @@ impl Access {
         Ok(Caller {
             principal: Some(name),
             token: credentials.token(),
+            jwt,
             ..Caller::unrestricted(None)
         })
     }
@@ -469,7 +412,7 @@ impl Access {
             if self.is_open(&table) {
                 return None;
             }
-            let own = || credentials.principal(&table, &self.uses, self.clock.wall_ms()).ok();
+            let own = || self.identity(&table, credentials).ok().map(|own| own.name);
             credentials.acting_for().ok()?.or_else(own)
         });
         principal.map_or_else(Arc::default, |principal| self.tenant(context, &principal))

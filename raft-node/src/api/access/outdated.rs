@@ -34,6 +34,11 @@ impl Access {
         let revision = context.replicas.first().group().state().access_revision();
         let mut doubted = None;
         let mut caller = self.caller(context, credentials, request, &mut doubted);
+        if caller.is_err() && credentials.may_have_jwt() {
+            let table = self.table(context)?;
+            Box::pin(self.wait_for_key(&table, credentials, deadline)).await;
+            caller = self.caller(context, credentials, request, &mut doubted);
+        }
         if let Some(group) = doubted {
             Box::pin(catch_up_with_logs(context, group, deadline)).await?;
             caller = self.caller(context, credentials, request, &mut None);
@@ -46,7 +51,7 @@ impl Access {
             ErrorKind::NotAllowed => true,
             ErrorKind::NotAuthenticated => {
                 let table = self.table(context)?;
-                table.revision != revision || credentials.has_unknown_token(&table)
+                table.revision != revision || self.may_be_new(&table, credentials)
             }
             _ => false,
         };

@@ -145,7 +145,7 @@ mod tests {
 
     fn with_tokens(hashes: &[u8]) -> Option<Principal> {
         let expires = TimestampMs(90 * DAY_MS);
-        let token = |hash: &u8| Token { hash: [*hash; 32], expires, issued: None };
+        let token = |hash: &u8| Token { hash: [*hash; 32], expires, issued: None, login: None };
         Some(Principal { tokens: hashes.iter().map(token).collect(), ..Principal::default() })
     }
 

@@ -23,8 +23,14 @@ impl Access {
         context: &Context,
         call: &mut http::Request<B>,
     ) -> bool {
-        let caller = self.caller(context, Credentials::of_call(call), &Unread, &mut None);
-        caller.is_err_and(|refusal| refusal.0.kind() == ErrorKind::NotAuthenticated)
+        let credentials = Credentials::of_call(call);
+        let caller = self.caller(context, credentials, &Unread, &mut None);
+        caller.is_err_and(|refusal| match refusal.0.kind() {
+            ErrorKind::NotAuthenticated => true,
+            // Anybody can make a JWT with a key that this node lacks.
+            ErrorKind::Unavailable => credentials.may_have_jwt(),
+            _ => false,
+        })
     }
 
     /// Refuses a caller that the latest rules lack too.

@@ -1,9 +1,13 @@
 //! The principals of the cluster, as this node has applied them.
 
-use std::{collections::HashMap, sync::atomic::AtomicU64};
+use std::{
+    collections::HashMap,
+    sync::{Arc, atomic::AtomicU64},
+};
 
+use quorate_proto::admin::v1::Login;
 use quorate_state_machine::{
-    access::{Accounts, Principal, PrincipalName},
+    access::{Accounts, Principal, PrincipalName, Token},
     store::ReadView,
     types::AccessRevision,
     view::ViewError,
@@ -27,6 +31,14 @@ pub(super) struct KnownToken {
     pub noted_ms: AtomicU64,
 }
 
+/// A login of a principal.
+#[derive(Debug)]
+pub(super) struct KnownLogin {
+    pub principal: PrincipalName,
+    pub login: Login,
+    pub expires_ms: u64,
+}
+
 /// One version of the table.
 #[derive(Default)]
 pub(super) struct Table {
@@ -42,6 +54,8 @@ pub(super) struct Table {
     pub node_header: Option<AsciiMetadataValue>,
     /// By the hash of the token.
     pub tokens: HashMap<[u8; 32], KnownToken>,
+    /// By their hashes. They are not among the `tokens`, so none of them can be presented as one.
+    pub logins: HashMap<[u8; 32], Arc<KnownLogin>>,
     /// Whether any principal has a revoked certificate.
     has_revocations: bool,
 }
@@ -58,12 +72,20 @@ impl Table {
         for (name, principal) in principals {
             for token in &principal.tokens {
                 let ends_ms = token.expires.0;
+                if let Some(label) = &token.login {
+                    let login = Login::from_label(label).unwrap_or_default();
+                    let known = KnownLogin { principal: name.clone(), login, expires_ms: ends_ms };
+                    this.logins.insert(token.hash, Arc::new(known));
+                    continue;
+                }
+                let is_successor =
+                    |other: &Token| other.login.is_none() && other.expires.0 > ends_ms;
                 let assumed = (ends_ms.saturating_sub(now_ms) < SHORT_LIVED_MS).then_some(now_ms);
                 let starts_ms = token.issued.map(|at| at.0).or(assumed);
                 let known = KnownToken {
                     principal: name.clone(),
                     lifetime: Lifetime { starts_ms, ends_ms },
-                    has_successor: principal.tokens.iter().any(|other| other.expires.0 > ends_ms),
+                    has_successor: principal.tokens.iter().any(is_successor),
                     noted_ms: AtomicU64::new(0),
                 };
                 this.tokens.insert(token.hash, known);
@@ -89,12 +111,18 @@ impl Table {
         self.has_revocations && self.principals.get(name).is_some_and(has_it)
     }
 
+    /// The principal that has the token or login with this hash.
+    pub(super) fn owner(&self, hash: &[u8; 32]) -> Option<&PrincipalName> {
+        let of_token = self.tokens.get(hash).map(|known| &known.principal);
+        of_token.or_else(|| self.logins.get(hash).map(|known| &known.principal))
+    }
+
     /// The owner of a token that these changes would give to another principal.
     pub(super) fn robbed(&self, changes: &[(PrincipalName, Option<Principal>)]) -> Option<&str> {
         changes.iter().find_map(|(name, new)| {
             let tokens = new.iter().flat_map(|new| &new.tokens);
-            let mut owners = tokens.filter_map(|token| self.tokens.get(&token.hash));
-            owners.find(|known| known.principal != *name).map(|known| known.principal.as_str())
+            let mut owners = tokens.filter_map(|token| self.owner(&token.hash));
+            owners.find(|owner| *owner != name).map(PrincipalName::as_str)
         })
     }
 }

@@ -47,7 +47,9 @@ fn page() -> String {
                 "listen.advertise_client" => "`listen.client`".to_owned(),
                 "listen.advertise_peer" => "`listen.peer`".to_owned(),
                 "tls.client_ca" => "`tls.ca`".to_owned(),
-                "auth.administrators" | "name" | "join" | "zone" => "none".to_owned(),
+                "auth.administrators" | "auth.issuers" | "name" | "join" | "zone" => {
+                    "none".to_owned()
+                }
                 path if path.starts_with("tls.") || path.starts_with("archive.") => {
                     "none".to_owned()
                 }
