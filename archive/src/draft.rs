@@ -302,9 +302,10 @@ impl<'a> Draft<'a> {
         self.lacks_principals = true;
     }
 
-    /// Sets the principals, which otherwise stay as they are. Tokens and usage are left out.
+    /// Sets the principals, which otherwise stay as they are. Usage is left out, and so are
+    /// tokens other than logins.
     pub fn set_principals(&mut self, mut principals: Vec<Principal>) {
-        principals.iter_mut().for_each(|principal| principal.tokens.clear());
+        principals.iter_mut().for_each(Principal::keep_only_logins);
         self.set_principals_with_tokens(principals);
         self.has_tokens = false;
     }

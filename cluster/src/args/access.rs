@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand};
 use quorate_client::AccessRule;
-use quorate_kit::output::units;
+use quorate_kit::{access::LoginText, output::units};
 
 /// Manage principals, permissions and tokens.
 #[derive(Debug, Args)]
@@ -23,51 +23,61 @@ pub enum AccessCommand {
     /// List the principals and what they may do
     #[command(after_help = "Examples:\n  quorate access list\n  quorate access list --output json")]
     List,
-    /// Show a principal, with its tokens, revoked certificates and sponsors
+    /// Show a principal, with its tokens, logins, revoked certificates and sponsors
     #[command(after_help = "Example:\n  quorate access show billing")]
     Show {
         /// The principal's name
         name: String,
     },
-    /// Add a principal, or add rules to an existing principal
+    /// Add a principal, or add rules and logins to an existing principal
     Add(AddPrincipalArgs),
     /// Issue a token and print it
     Token(TokenArgs),
-    /// Revoke a token, or all permissions of a principal
+    /// Revoke a token, a login, or all permissions of a principal
     Revoke(RevokeArgs),
     /// Copy principals and their tokens from another cluster
     Copy(CopyPrincipalsArgs),
     /// Explain whether a principal is allowed an action
     Explain(ExplainArgs),
+    /// Show which principal your credentials stand for
+    #[command(after_help = "Examples:\n  quorate access whoami\n  \
+        quorate access whoami --token-file /var/run/secrets/quorate/token --output json\n\n\
+        It needs no permission. If the credentials are refused, it prints the reason and exits with 1.")]
+    Whoami,
     /// Turn on access control: refuse callers without permission
     Enforce(EnforceArgs),
 }
 
-/// Add a principal, or add rules to an existing principal.
+/// Add a principal, or add rules and logins to an existing principal.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate access add billing --allow 'append,read:orders/*' --allow read:prices\n  \
     quorate access add shop --allow 'append,read:payments/#'\n  \
     quorate access add shop --allow 'own:kafka:shop.*' --allow 'own:kafka-txn:shop.*'\n  \
     quorate access add monitoring --allow observe --allow 'view:*'\n  \
+    quorate access add billing --login k8s:sub=system:serviceaccount:shop:billing\n  \
     quorate access add billing --only --allow read:prices\n  \
     quorate access add billing --bytes-per-s 10m --stored-bytes 50GiB\n\n\
-    A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':' or '.' and a '*' \
-    (orders/*), a topic with all its partitions (payments/#), or '*' alone.\n\
+    A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':', '.', '-' or '_' and \
+    a '*' (orders/*), a topic with all its partitions (payments/#), or '*' alone.\n\
     Actions on logs:     view read append fence trim create delete configure replicate\n\
     On Kafka's groups (kafka:GROUP) and transactional ids (kafka-txn:ID):  own\n\
     On the whole cluster, without LOGS:  observe operate access delegate admin\n\
     view shows records, cursors and lag. read includes it, and also allows advancing cursors.\n\
     own closes the groups or ids that it names to principals that lack it.\n\
     Anything that no rule allows is refused. The principal authenticates with a certificate \
-    (quorate cert client) or a token (quorate access token).")]
+    (quorate cert client), a token (quorate access token) or a JWT (--login).")]
 pub struct AddPrincipalArgs {
     /// Its name: letters, digits, '.', '_' and '-'
     pub name: String,
     /// A rule to grant; can be repeated
     #[arg(long = "allow", value_name = "RULE", value_parser = parse_rule)]
-    #[arg(required_unless_present_any = ["appends_per_s", "bytes_per_s", "stored_bytes", "no_sponsor"])]
+    #[arg(required_unless_present_any = ["appends_per_s", "bytes_per_s", "stored_bytes", "no_sponsor", "logins"])]
     pub rules: Vec<AccessRule>,
+    /// Let the JWTs whose claim has this value stand for it; only for administrators. ISSUER is a
+    /// name in the nodes' auth.issuers; can be repeated
+    #[arg(long = "login", value_name = "ISSUER:CLAIM=VALUE")]
+    pub logins: Vec<LoginText>,
     /// Replace its existing rules
     #[arg(long, requires = "rules")]
     pub only: bool,
@@ -106,11 +116,12 @@ pub struct TokenArgs {
     pub save: Option<PathBuf>,
 }
 
-/// Revoke a token, or all permissions of a principal.
+/// Revoke a token, a login, or all permissions of a principal.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate access revoke billing\n  \
-    quorate access revoke billing --token 3fa2c1d0\n\n\
+    quorate access revoke billing --token 3fa2c1d0\n  \
+    quorate access revoke billing --login k8s:sub=system:serviceaccount:shop:billing\n\n\
     Once the command returns, no append by that principal takes effect. If some nodes can't \
     confirm the change, the command lists them and exits with 3; reads on those nodes may follow \
     the old rules for up to auth.max_rules_age_s.")]
@@ -120,6 +131,9 @@ pub struct RevokeArgs {
     /// Only this token: its id in quorate access show, or the token itself
     #[arg(long, value_name = "ID")]
     pub token: Option<String>,
+    /// Only this login, as quorate access show prints it
+    #[arg(long, value_name = "ISSUER:CLAIM=VALUE", conflicts_with = "token")]
+    pub login: Option<LoginText>,
 }
 
 /// Copy principals and their tokens from another cluster.
@@ -128,7 +142,7 @@ pub struct RevokeArgs {
     quorate access copy --from eu.toml --dry-run\n  \
     quorate access copy --from eu.toml\n  \
     quorate access copy --from eu.toml --principal billing --overwrite billing\n\n\
-    Copies rules, limits, sponsors and the tokens' hashes, so that programs can use the same token at both \
+    Copies rules, limits, sponsors, logins and the tokens' hashes, so that programs can use the same token at both \
     clusters. Repeat it to copy later changes and revocations. Whatever was revoked or changed at \
     this cluster is withheld and listed, and the exit code is then 4. This cluster's own \
     administrators and runners are never changed, except that revoked certificates are copied for \
@@ -156,10 +170,11 @@ pub struct CopyPrincipalsArgs {
 /// Explain whether a principal is allowed an action.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  quorate access explain billing append orders/eu\n  \
-    quorate access explain monitoring observe\n\n\
+    quorate access explain monitoring observe\n  \
+    quorate access explain k8s:sub=system:serviceaccount:shop:billing append orders/eu\n\n\
     The exit code is 0 for yes and 1 for no.")]
 pub struct ExplainArgs {
-    /// The principal's name
+    /// The principal's name, or one of its logins as ISSUER:CLAIM=VALUE
     pub name: String,
     /// The action: view, read, append, fence, trim, create, delete, configure, replicate, own,
     /// observe, operate, access, delegate or admin

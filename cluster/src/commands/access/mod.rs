@@ -2,10 +2,12 @@
 //!
 //! - `copy`: takes over the principals of another cluster.
 //! - `caller`: which principal this command is.
+//! - `logins`: adds, revokes and finds the logins of JWTs.
 //! - `text`: principals as people read them.
 
 mod caller;
 mod copy;
+mod logins;
 mod text;
 
 use quorate_client::{
@@ -46,6 +48,7 @@ pub async fn run(
         AccessCommand::Revoke(args) => return revoke(&access, args, output).await,
         AccessCommand::Copy(args) => return copy::run(&access, args, global, output).await,
         AccessCommand::Explain(args) => return explain(&access, args, output).await,
+        AccessCommand::Whoami => caller::show(global, output).await?,
         AccessCommand::Enforce(args) => return enforce(&access, args, global, output).await,
     }
     Ok(Exit::Ok)
@@ -75,7 +78,8 @@ async fn list(access: &Access, output: Output) -> Result<(), Failure> {
         let who = unenforced(&table.administrators);
         output.note(&format!("! until you run quorate access enforce, {who}"));
     }
-    output.answer(&document, || text::table(&table.principals, output.color))
+    output
+        .answer(&document, || text::table(&table.principals, output.color) + &text::logins(&table))
 }
 
 async fn show(access: &Access, name: &str, output: Output) -> Result<(), Failure> {
@@ -92,7 +96,8 @@ async fn show(access: &Access, name: &str, output: Output) -> Result<(), Failure
     }
     let mut document = text::document(principal);
     document["charged_to"] = sponsors.iter().map(|sponsor| sponsor.name.as_str()).collect();
-    let text = || text::details(principal, units::now_ms()) + &text::sponsors(&sponsors);
+    let text =
+        || text::details(principal, &table.issuers, units::now_ms()) + &text::sponsors(&sponsors);
     output.answer(&document, text)
 }
 
@@ -134,7 +139,7 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
 
 async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result<Exit, Failure> {
     let before = std::cell::Cell::new(None);
-    let edit = |old: Option<&Principal>| {
+    let edit = |old: Option<&Principal>, table: &GetAccessResponse| {
         let old = old.filter(|old| !is_removed(old));
         before.set(old.map(|old| text::rules(&old.rules)));
         let mut new = old.cloned().unwrap_or_default();
@@ -143,6 +148,7 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
             new.rules.clear();
         }
         args.rules.iter().for_each(|rule| allow(&mut new.rules, rule));
+        logins::add(&mut new, &args.logins, table)?;
         let limits = [
             (&mut new.appends_per_s, args.appends_per_s),
             (&mut new.bytes_per_s, args.bytes_per_s),
@@ -169,7 +175,11 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
         }
         Some(_) => {}
     }
-    let what = || format!("{} may {}\n", args.name, text::rules(&changed.principal.rules));
+    let what = || {
+        let logins = args.logins.iter().map(|login| format!("{login} logs in as {}\n", args.name));
+        let rules = text::rules(&changed.principal.rules);
+        format!("{} may {rules}\n{}", args.name, logins.collect::<String>())
+    };
     let mut document = text::document(&changed.principal);
     // The cluster decides the sponsor, so the request doesn't show it.
     document.as_object_mut().expect("it has fields").remove("sponsor");
@@ -184,7 +194,7 @@ async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit
         sha256: token.sha256().to_vec().into(),
         expires_ms: now_ms.saturating_add(valid_ms),
     };
-    let edit = |old: Option<&Principal>| {
+    let edit = |old: Option<&Principal>, _: &GetAccessResponse| {
         let mut new =
             old.filter(|old| !is_removed(old)).cloned().ok_or_else(|| unknown(&args.name))?;
         // A principal can hold only a few.
@@ -233,16 +243,20 @@ fn find(principal: &Principal, wanted: &str) -> Result<TokenHash, Failure> {
 }
 
 async fn revoke(access: &Access, args: &RevokeArgs, output: Output) -> Result<Exit, Failure> {
-    let edit = |old: Option<&Principal>| {
+    let edit = |old: Option<&Principal>, table: &GetAccessResponse| {
         let old = old.ok_or_else(|| unknown(&args.name))?;
+        if let Some(login) = &args.login {
+            return logins::revoke(old, login, table).map(Change::Set);
+        }
         let Some(token) = &args.token else { return Ok(Change::Remove(old.clone())) };
         let (mut new, revoked) = (old.clone(), find(old, token)?);
         new.tokens.retain(|token| *token != revoked);
         Ok(Change::Set(new))
     };
     let changed = access.change(&args.name, edit).await?;
-    let what = match &args.token {
-        Some(_) => format!("the token of {} is revoked\n", args.name),
+    let credential = args.token.as_ref().map(|_| "token").or(args.login.as_ref().map(|_| "login"));
+    let what = match credential {
+        Some(credential) => format!("the {credential} of {} is revoked\n", args.name),
         None => format!("{} has no permissions left\n", args.name),
     };
     let document = json!({
@@ -250,7 +264,7 @@ async fn revoke(access: &Access, args: &RevokeArgs, output: Output) -> Result<Ex
         "revision": changed.revision,
         "unconfirmed_nodes": changed.unconfirmed_nodes,
     });
-    match args.token {
+    match credential {
         Some(_) => finish_credential(&changed.unconfirmed_nodes, &document, || what, output),
         None => finish(&changed.unconfirmed_nodes, &document, || what, output),
     }
@@ -325,8 +339,12 @@ fn name_unconfirmed(
 
 async fn explain(access: &Access, args: &ExplainArgs, output: Output) -> Result<Exit, Failure> {
     let log = args.log.as_deref();
+    let name = logins::principal_name(access, &args.name).await?;
+    if name != args.name {
+        output.note(&format!("this login stands for {name}"));
+    }
     let answer =
-        access.ask(async |admin| admin.explain_access(&args.name, &args.action, log).await).await?;
+        access.ask(async |admin| admin.explain_access(&name, &args.action, log).await).await?;
     let rule = answer.rule.as_ref().map(text::rule);
     output.answer(&json!({ "allowed": answer.allowed, "rule": rule }), || match &rule {
         Some(rule) => format!("yes: {rule}\n"),
@@ -342,9 +360,10 @@ async fn enforce(
     output: Output,
 ) -> Result<Exit, Failure> {
     let enforced = !args.off;
+    let by_jwt = caller::by_jwt(global).await?;
     let edit = |table: &GetAccessResponse| {
         if enforced {
-            caller::has_to_be_administrator(global, &table.principals)?;
+            caller::has_to_be_administrator(global, by_jwt.as_deref(), &table.principals)?;
         }
         Ok((
             ChangeAccessRequest { enforced: Some(enforced), ..Default::default() },

@@ -36,7 +36,7 @@ billing
   token  abcd0102, valid until 1970-01-01T00:00:05.000Z
   limit  1,000,000 bytes/s at each node
 ";
-    assert_eq!(text::details(&principal, 2000), want);
+    assert_eq!(text::details(&principal, &[], 2000), want);
     let want = "\
 PRINCIPAL  TOKENS  MAY
 billing         2  append,read:orders/* observe:*

@@ -1,11 +1,12 @@
 //! Principals as people and programs read them.
 
-use quorate_client::{AccessRule, Principal, TokenHash};
+use quorate_client::{AccessRule, GetAccessResponse, Principal, TokenHash};
 pub use quorate_kit::access::token_id as id;
 use quorate_kit::{
-    access::is_removed,
+    access::{LoginText, is_removed},
     output::{Align, Table, units},
 };
+use quorate_proto::admin::v1::{Issuer, Login};
 use quorate_tls::presented::CertificateId;
 use serde_json::{Value, json};
 
@@ -22,13 +23,41 @@ pub fn rules(rules: &[AccessRule]) -> String {
     }
 }
 
+/// Rules in `--output json`.
+pub fn rules_document(rules: &[AccessRule]) -> Value {
+    rules.iter().map(|rule| json!({ "actions": rule.actions, "logs": rule.logs })).collect()
+}
+
+/// A login in `--output json`.
+pub fn login_document(login: &Login) -> Value {
+    json!({ "issuer": login.issuer, "claim": login.claim, "value": login.value })
+}
+
+/// Its tokens that are no logins.
+fn tokens(principal: &Principal) -> impl Iterator<Item = &TokenHash> {
+    principal.tokens.iter().filter(|token| principal.login_of(token).is_none())
+}
+
+/// A line for each login of any principal.
+pub fn logins(table: &GetAccessResponse) -> String {
+    let mut text = String::new();
+    for principal in &table.principals {
+        for login in &principal.logins {
+            let login = LoginText::of(login, &table.issuers);
+            text += &format!("login of {}: {login}\n", principal.name);
+        }
+    }
+    text
+}
+
 /// With the field names of `--output json`.
 pub fn document(principal: &Principal) -> Value {
     let token = |token: &TokenHash| json!({ "id": id(token), "expires_ms": token.expires_ms });
     json!({
         "name": principal.name,
-        "rules": principal.rules.iter().map(|rule| json!({ "actions": rule.actions, "logs": rule.logs })).collect::<Vec<_>>(),
-        "tokens": principal.tokens.iter().map(token).collect::<Vec<_>>(),
+        "rules": rules_document(&principal.rules),
+        "tokens": tokens(principal).map(token).collect::<Vec<_>>(),
+        "logins": principal.logins.iter().map(login_document).collect::<Vec<_>>(),
         "revoked_certificates": principal.revoked_certificates,
         "appends_per_s": principal.appends_per_s,
         "bytes_per_s": principal.bytes_per_s,
@@ -43,7 +72,7 @@ pub fn table(principals: &[Principal], color: bool) -> String {
     let mut table =
         Table::new(&[("PRINCIPAL", Align::Left), ("TOKENS", Align::Right), ("MAY", Align::Left)]);
     for principal in principals {
-        let tokens = principal.tokens.len();
+        let tokens = tokens(principal).count();
         table.row(vec![(&principal.name).into(), tokens.into(), rules(&principal.rules).into()]);
     }
     let mut text = table.render(color);
@@ -55,7 +84,7 @@ pub fn table(principals: &[Principal], color: bool) -> String {
 }
 
 /// Everything about one.
-pub fn details(principal: &Principal, now_ms: u64) -> String {
+pub fn details(principal: &Principal, issuers: &[Issuer], now_ms: u64) -> String {
     let mut text = format!("{}\n", principal.name);
     if is_removed(principal) {
         text += "  was removed, and is listed for its revoked certificates\n";
@@ -65,11 +94,15 @@ pub fn details(principal: &Principal, now_ms: u64) -> String {
     }
     for token in &principal.tokens {
         let expired = if token.expires_ms <= now_ms { ", expired" } else { "" };
-        text += &format!(
-            "  token  {}, valid until {}{expired}\n",
-            id(token),
-            units::timestamp(token.expires_ms)
-        );
+        let until = || format!(", valid until {}{expired}", units::timestamp(token.expires_ms));
+        let Some(login) = principal.login_of(token) else {
+            text += &format!("  token  {}{}\n", id(token), until());
+            continue;
+        };
+        let until = if token.expires_ms == Login::NEVER_EXPIRES { String::new() } else { until() };
+        let is_looked_up = |it: &Issuer| it.url == login.issuer && it.claims.contains(&login.claim);
+        let remark = if issuers.iter().any(is_looked_up) { "" } else { " (not in auth.issuers)" };
+        text += &format!("  login  {}{until}{remark}\n", LoginText::of(login, issuers));
     }
     for id in &principal.revoked_certificates {
         let end = id.parse::<CertificateId>().map(|id| units::timestamp(id.not_after * 1000));

@@ -2,6 +2,7 @@
 
 mod archive;
 mod link;
+mod logins;
 mod principals;
 mod verify;
 

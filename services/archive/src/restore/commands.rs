@@ -1,8 +1,12 @@
 //! Commands for the settings that a restore leaves to the operator.
 
-use quorate_kit::{access::RevokedCertificate, output::units, shell, target};
+use quorate_kit::{
+    access::{LoginText, RevokedCertificate},
+    output::units,
+    shell, target,
+};
 use quorate_proto::{
-    admin::v1::Principal,
+    admin::v1::{Login, Principal},
     v1::{OnFull, Retention},
 };
 
@@ -30,7 +34,7 @@ pub(super) fn archive_reads(log: &str) -> String {
     target::qualify(&format!("quorate log archive-reads {} on", shell::operand(log)))
 }
 
-/// Grants a principal its rules and limits. `None` if it has neither.
+/// Grants a principal its rules, logins and limits. `None` if it has none.
 pub(super) fn access(principal: &Principal) -> Option<String> {
     let rules = principal.rules.iter();
     let rules = rules.map(|rule| format!("--allow={}:{}", rule.actions.join(","), rule.logs));
@@ -39,7 +43,12 @@ pub(super) fn access(principal: &Principal) -> Option<String> {
         principal.bytes_per_s.map(|n| format!("--bytes-per-s={n}B")),
         principal.stored_bytes.map(|n| format!("--stored-bytes={n}B")),
     ];
-    command("access add", &principal.name, rules.chain(limits.into_iter().flatten()).collect())
+    // The command gives a login no end, so one that has an end is left out.
+    let lasting = principal.tokens.iter().filter(|token| token.expires_ms == Login::NEVER_EXPIRES);
+    let logins = lasting.filter_map(|token| principal.login_of(token));
+    let logins = logins.map(|login| format!("--login={}", LoginText::of(login, &[])));
+    let options = rules.chain(logins).chain(limits.into_iter().flatten());
+    command("access add", &principal.name, options.collect())
 }
 
 /// Revokes the certificates that a principal would otherwise accept again.
@@ -91,6 +100,9 @@ mod tests {
         let rule = Rule { actions: vec!["append".into(), "read".into()], logs: "orders/*".into() };
         let nobody = Principal { name: "billing".into(), ..Principal::default() };
         assert_eq!(access(&nobody), None);
+        let mut pod = nobody.clone();
+        pod.add_login(Login::from_label("https://id sub a:b").unwrap(), Login::NEVER_EXPIRES);
+        assert_eq!(access(&pod).unwrap(), "quorate access add billing --login=https://id:sub=a:b");
         assert_eq!(
             access(&Principal { rules: vec![rule], bytes_per_s: Some(9), ..nobody }).unwrap(),
             "quorate access add billing '--allow=append,read:orders/*' --bytes-per-s=9B"

@@ -143,19 +143,19 @@ impl Access {
         }
     }
 
-    /// Changes the principal `name`. `edit` gets it as it is, and again if somebody else changes the
-    /// table at the same time.
+    /// Changes the principal `name`. `edit` gets it as it is, with the node's whole answer, and again
+    /// if somebody else changes the table at the same time.
     ///
     /// # Errors
     /// Of `edit`, or the cluster refuses the change.
     pub async fn change(
         &self,
         name: &str,
-        edit: impl Fn(Option<&Principal>) -> Result<Change, Failure>,
+        edit: impl Fn(Option<&Principal>, &GetAccessResponse) -> Result<Change, Failure>,
     ) -> Result<Changed, Failure> {
         let is_extension = Cell::new(false);
         let edit = |table: &GetAccessResponse| {
-            let change = edit(table.principals.first())?;
+            let change = edit(table.principals.first(), table)?;
             is_extension.set(matches!(change, Change::Extend(_)));
             Ok(request(change))
         };

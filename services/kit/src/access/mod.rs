@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `change` | reads the table, changes it, and repeats that after a concurrent change |
 //! | `history` | what the audit log tells about each principal and token |
+//! | `logins` | reads and writes `ISSUER:CLAIM=VALUE` |
 //! | `plan` | decides what a copy changes and withholds; no I/O |
 //! | `sponsors` | which sponsors a copy carries, and in what order |
 //! | `certificates` | revokes certificates, and decides which revocations a copy carries |
@@ -13,6 +14,7 @@ mod certificates;
 mod change;
 mod copy;
 mod history;
+mod logins;
 mod plan;
 #[cfg(test)]
 mod plan_tests;
@@ -26,6 +28,7 @@ pub use self::{
     change::{Access, Change, Changed},
     copy::Copied,
     history::Snapshot,
+    logins::LoginText,
     plan::{Plan, Selection},
 };
 use crate::output::units;

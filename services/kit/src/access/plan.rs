@@ -9,7 +9,8 @@ use quorate_client::{Principal, TokenHash};
 use serde::Serialize;
 
 use super::{
-    RevokedCertificate, Snapshot, certificates, is_operator, is_removed, sponsors, token_id,
+    LoginText, RevokedCertificate, Snapshot, certificates, is_operator, is_removed, sponsors,
+    token_id,
 };
 
 /// The cluster's limit for one principal.
@@ -301,8 +302,23 @@ impl Case<'_> {
             }
             let id = token_id(&token);
             let issued_ms = self.source.history.tokens.get(&id).map(|issued| issued.time_ms);
-            if self.target.history.tokens.contains_key(&id) {
-                let why = format!("its token {id} was revoked here; revoke it at the source too");
+            let login = theirs.login_of(&token);
+            let login = login.map(|login| LoginText::of(login, &self.target.table.issuers));
+            if let Some(login) = login.as_ref().filter(|_| !self.target.table.allows_logins) {
+                self.withhold(
+                    plan,
+                    &format!("its login {login} needs format level 15 here"),
+                    false,
+                );
+            } else if self.target.history.tokens.contains_key(&id) {
+                let why = match login {
+                    // Unlike a token, a login may be given again.
+                    Some(login) => format!(
+                        "its login {login} was revoked here, or is another principal's; revoke it \
+                         at the source too, or add it here"
+                    ),
+                    None => format!("its token {id} was revoked here; revoke it at the source too"),
+                };
                 self.withhold(plan, &why, false);
             } else if self.may_be_forgotten(issued_ms) && !self.overwrites {
                 self.withhold(plan, &format!("its token {id} {TRIMMED}"), true);
@@ -314,14 +330,25 @@ impl Case<'_> {
                 tokens.push(token);
             }
         }
+        let mut new = Principal { tokens, ..theirs.clone() };
+        if !self.target.table.allows_logins {
+            new.logins.clear();
+        }
+        let own_logins = self.ours.map(|ours| ours.logins.as_slice()).unwrap_or_default();
+        new.logins.retain(|login| !own_logins.contains(login));
+        new.drop_revoked_logins();
+        // A command line before 0.10.0 copies a login as a mere hash.
+        let has_new_labels = !new.logins.is_empty();
+        new.logins.extend_from_slice(own_logins);
+        new.drop_revoked_logins();
         let change = match self.ours {
             None => "added",
             Some(ours) if !is_alike(theirs, ours) => "updated",
-            Some(_) if tokens != self.valid_tokens(self.ours) => "updated",
+            Some(_) if has_new_labels || new.tokens != self.valid_tokens(self.ours) => "updated",
             Some(_) if self.follows() || self.source.is_archived => return,
             Some(_) => "matched",
         };
-        plan.changes.push(self.step(change, Some(Principal { tokens, ..theirs.clone() })));
+        plan.changes.push(self.step(change, Some(new)));
     }
 
     fn step(&self, change: &'static str, new: Option<Principal>) -> Step {

@@ -1,6 +1,7 @@
 //! Copies between two modelled clusters. `cluster/tests/cli/drill` has the same with real ones.
 
 use quorate_client::{AccessRule, Principal, TokenHash};
+use quorate_proto::admin::v1::Login;
 use serde_json::{Value, json};
 
 use super::{Plan, Selection, Snapshot, token_id};
@@ -190,4 +191,23 @@ fn a_copy_carries_the_sponsors_that_the_target_can_have() {
     assert_eq!(copied(&us, &[]), ["team>", "lead>team", "app>lead"]);
     assert_eq!(copied(&us, &["lead"]), ["team>", "app>team"]);
     assert_eq!(copied(&us, &["lead", "team"]), ["app>"]);
+}
+
+#[test]
+fn logins_are_copied_with_their_labels_and_stay_revoked() {
+    let with_login = || {
+        let mut principal = app("read", &[1]).unwrap();
+        let login = Login::from_label("https://id.example sub ann").unwrap();
+        principal.add_login(login, Login::NEVER_EXPIRES);
+        Some(principal)
+    };
+    let [mut eu, mut us] = clusters();
+    eu.set(with_login());
+    assert_eq!(us.copy(&eu), (app("read", &[1]), 1), "its format level is too low");
+    us.table.allows_logins = true;
+    assert_eq!(us.copy(&eu), (with_login(), 0));
+    us.table.principals[0].logins.clear();
+    assert_eq!(us.copy(&eu), (with_login(), 0), "an earlier release has dropped the label");
+    us.set(app("read", &[1]));
+    assert_eq!(us.copy(&eu), (app("read", &[1]), 1));
 }

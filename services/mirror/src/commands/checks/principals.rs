@@ -1,9 +1,11 @@
 //! The check that the source's applications may work at the mirror, with the tokens that they have.
 
+use std::collections::BTreeSet;
+
 use futures::{FutureExt, future::select_ok};
 use quorate_client::{GetAccessResponse, Principal};
 use quorate_kit::{
-    access::{Access, Plan, Selection, has_action, is_operator, may},
+    access::{Access, LoginText, Plan, Selection, has_action, is_operator, may},
     exit::Failure,
     findings::{Report, some_of},
     output::units,
@@ -108,6 +110,7 @@ impl Checks<'_> {
             return self.unchecked(report, source, "access");
         };
         let plan = self.revocations(report, source).await;
+        self.issuers(report, source, theirs, ours);
         let mut is_writer_refused = false;
         for principal in theirs.principals.iter().filter(|p| !has_action(p, "admin")) {
             let needs = needs(principal, source);
@@ -146,10 +149,57 @@ impl Checks<'_> {
         }
     }
 
+    /// Issuers are settings of the nodes, so no copy carries them.
+    fn issuers(
+        &self,
+        report: &mut Report,
+        source: &Side<'_>,
+        theirs: &GetAccessResponse,
+        ours: &GetAccessResponse,
+    ) {
+        let users = theirs.principals.iter().filter(|it| !needs(it, source).is_empty());
+        let logins = users.flat_map(|principal| &principal.logins);
+        let used: BTreeSet<_> = logins.map(|login| (&login.issuer, &login.claim)).collect();
+        for issuer in &theirs.issuers {
+            let is_used = |claim: &&String| used.contains(&(&issuer.url, *claim));
+            let claims: Vec<&String> = issuer.claims.iter().filter(is_used).collect();
+            if claims.is_empty() {
+                continue;
+            }
+            let name = format!("issuer {} ({})", issuer.name, issuer.url);
+            let Some(same) = ours.issuers.iter().find(|other| other.url == issuer.url) else {
+                let what = format!(
+                    "applications log in at the source through {name}, which the auth.issuers of \
+                     the mirror's nodes lack"
+                );
+                // The mirror's applications may have a provider of their own.
+                match ours.issuers.is_empty() {
+                    true => self.harm(report, what),
+                    false => report.warn(what),
+                };
+                continue;
+            };
+            for claim in claims.into_iter().filter(|claim| !same.claims.contains(claim)) {
+                let what = format!("the mirror's auth.issuers lack the claim {claim} of {name}");
+                self.harm(report, what);
+            }
+            if same.audience != issuer.audience {
+                report.warn(format!(
+                    "tokens of {name} need the audience {:?} at the source, but {:?} at the mirror",
+                    issuer.audience, same.audience
+                ));
+            }
+        }
+    }
+
     fn tokens(&self, report: &mut Report, [theirs, ours]: [&Principal; 2], copy: &str) {
         let valid = |of: &Principal| -> Vec<_> {
             let tokens = of.tokens.iter().filter(|token| token.expires_ms > units::now_ms());
-            tokens.map(quorate_kit::access::token_id).collect()
+            let name = |token| match of.login_of(token) {
+                Some(login) => LoginText::of(login, &[]).to_string(),
+                None => quorate_kit::access::token_id(token),
+            };
+            tokens.map(name).collect()
         };
         let known = valid(ours);
         let unknown = some_of(valid(theirs).into_iter().filter(|id| !known.contains(id)));
