@@ -9,6 +9,7 @@ pub mod drive;
 pub mod exit;
 pub mod hosts;
 pub mod listing;
+mod login_mutants;
 pub mod mutant_table;
 pub mod mutants;
 pub mod nightly;

@@ -160,6 +160,7 @@ impl Hunted {
 pub fn all() -> impl Iterator<Item = &'static Mutant> {
     let others = [
         super::scheduled_mutants::MUTANTS,
+        super::login_mutants::MUTANTS,
         presets::installed::MUTANTS,
         presets::archive::MUTANTS,
         presets::sites::MUTANTS,

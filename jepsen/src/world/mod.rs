@@ -19,6 +19,7 @@ pub mod cluster;
 pub mod commands;
 pub mod disk;
 pub mod endpoints;
+pub mod issuer;
 pub mod kafka;
 pub mod machine;
 pub mod mirror;
@@ -41,6 +42,7 @@ use quorate_jepsen_core::{ids::Node, seed::Seed};
 pub use self::start::CROWDED_MACHINE;
 use self::{
     cluster::{Cluster, Settings},
+    issuer::Issuer,
     machine::Machine,
     rack::Rack,
     topology::{Service, Topology},
@@ -56,6 +58,8 @@ pub struct World {
     pub dir: PathBuf,
     pub recorder: Recorder,
     pub seed: Seed,
+    /// Nodes accept its JWTs if the run has [`needs::Need::Issuer`].
+    pub issuer: Issuer,
     state: Mutex<State>,
 }
 
@@ -89,7 +93,8 @@ impl World {
         recorder: Recorder,
         seed: Seed,
     ) -> Arc<Self> {
-        Arc::new(Self { topology, rack, dir, recorder, seed, state: Mutex::default() })
+        let issuer = Issuer::new(&dir);
+        Arc::new(Self { topology, rack, dir, recorder, seed, issuer, state: Mutex::default() })
     }
 
     /// The site with this number. Those of the topology come first.

@@ -59,6 +59,8 @@ pub enum Need {
     PausedCommands,
     /// Kafka gateways that accept transactions.
     Transactions,
+    /// The nodes accept the JWTs of an identity provider.
+    Issuer,
     /// This Kafka library, which the run installs.
     Library(Library),
     /// Access to the files of nodes.

@@ -42,6 +42,9 @@ impl World {
         if self.topology.placement || self.topology.sites > 1 {
             set.extend(CROWDED_MACHINE.map(String::from));
         }
+        if self.rack.provides(Need::Issuer) {
+            set.push(self.issuer.setting());
+        }
         set.extend(self.topology.set.iter().cloned());
         // Changes of members that stand alone share one spare machine.
         let newcomers = self.rack.provides(Need::Newcomers).into();
@@ -57,6 +60,9 @@ impl World {
         image: Option<Image>,
     ) -> Result<()> {
         self.open_archives().await?;
+        if self.rack.provides(Need::Issuer) {
+            self.issuer.publish()?;
+        }
         let topology = &self.topology;
         let common = self.site_settings(topology.first_groups());
         let newcomers = common.newcomers + if topology.is_plain() { newcomers } else { 0 };

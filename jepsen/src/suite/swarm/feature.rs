@@ -13,7 +13,7 @@ use crate::{
 };
 
 /// The workloads that swarms draw. `mixed` has a little of most others.
-pub(super) const WORKLOADS: [Workload; 8] = [
+pub(super) const WORKLOADS: [Workload; 9] = [
     Workload::Mixed,
     Workload::Table,
     Workload::Queue,
@@ -22,6 +22,7 @@ pub(super) const WORKLOADS: [Workload; 8] = [
     Workload::Locks,
     Workload::Transactions,
     Workload::Scheduled,
+    Workload::Logins,
 ];
 
 pub(super) const SERVICES: [Service; 3] = [Service::Archiver, Service::Mirror, Service::Kafka];
