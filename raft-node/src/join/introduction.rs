@@ -31,6 +31,10 @@ use crate::{
 /// Timeout for closing the listeners. Their calls take milliseconds.
 const CLOSE: Duration = Duration::from_secs(2);
 
+/// The services that clients call, and that a node can serve only in a cluster.
+const CLIENT_SERVICES: [&str; 3] =
+    ["quorate.v1.LogService", "quorate.admin.v1.AdminService", "quorate.copy.v1.CopyService"];
+
 /// The open ports.
 pub(crate) struct Introduction {
     vitals: Arc<Vitals>,
@@ -39,7 +43,7 @@ pub(crate) struct Introduction {
 }
 
 impl Introduction {
-    /// Opens all ports. Calls of the log service are answered with `refusal`.
+    /// Opens all ports. Clients' calls are answered with `refusal`.
     pub(crate) fn begin(
         me: &Waiting,
         ports: ReservedPorts,
@@ -112,12 +116,14 @@ fn serve(
     let listener = port.open()?;
     let incoming = Acceptor::new(listener, name, Protocol::Http2, security, descriptors::HTTP);
     let stopped = stop.clone().cancelled_owned();
-    // Without this route, clients would get UNIMPLEMENTED, and would not try another node.
+    // Without these routes, clients would get UNIMPLEMENTED, and would not try another node.
     let not_yet =
         axum::routing::post(move || async move { refusal().into_http::<axum::body::Body>() });
     let service = JoinServiceServer::new(answers).max_decoding_message_size(MAX_ANONYMOUS_BYTES);
-    let routes = Routes::new(service).into_axum_router();
-    let routes = routes.route("/quorate.v1.LogService/{method}", not_yet);
+    let mut routes = Routes::new(service).into_axum_router();
+    for service in CLIENT_SERVICES {
+        routes = routes.route(&format!("/{service}/{{method}}"), not_yet.clone());
+    }
     Ok(runtime::spawn(async move {
         let served = Server::builder()
             .add_routes(routes.into())
