@@ -91,7 +91,8 @@ kafka_client=$(grep '^confluent-kafka==' "$ROOT/services/kafka/clients/python/re
 packages=$TARGET_DIR/peers/${kafka_client/==/-}
 if [[ ! -d $packages/confluent_kafka ]]; then
   python3 -m pip --version >/dev/null 2>&1 || apt_install pip3:python3-pip || unable "installing a Kafka client needs pip"
-  python3 -m pip install --quiet --disable-pip-version-check --target "$packages" "$kafka_client"
+  PIP_ROOT_USER_ACTION=ignore python3 -m pip install --quiet --disable-pip-version-check \
+    --target "$packages" "$kafka_client"
 fi
 
 title "Kubernetes $KUBERNETES_VERSION, with Helm $HELM_VERSION"

@@ -18,17 +18,16 @@ DEADLINE_S = 120
 READ_TOKEN_EVERY_S = 60
 
 
-def stop_if_refused(error: Any) -> None:
-    if error.code() == kafka.KafkaError._AUTHENTICATION:
-        sys.exit(error.str())
-
-
 def produce(settings: dict[str, Any], topic: str, value: str) -> Any:
     """Returns the cluster's metadata."""
-    producer = kafka.Producer(settings | {"enable.idempotence": True})
+    problems: list[Any] = []
+    producer = kafka.Producer(settings | {"enable.idempotence": True, "error_cb": problems.append})
     end = time.monotonic() + DEADLINE_S
     while True:
         producer.poll(0.1)
+        for problem in problems:
+            if problem.code() == kafka.KafkaError._AUTHENTICATION:
+                sys.exit(problem.str())
         try:
             metadata = producer.list_topics(topic, timeout=2)
             break
@@ -65,7 +64,6 @@ def main(bootstrap: str, ca: str, token_file: str, topic: str) -> None:
         "ssl.ca.location": ca,
         "sasl.mechanism": "OAUTHBEARER",
         "oauth_cb": lambda _: (pathlib.Path(token_file).read_text().strip(), time.time() + READ_TOKEN_EVERY_S),
-        "error_cb": stop_if_refused,
     }
     value = str(uuid.uuid4())
     metadata = produce(settings, topic, value)

@@ -28,11 +28,11 @@ def connect(release: Release) -> None:
     _use_node_ports(release, application, outside)
     _use_load_balancers(release, application, outside)
     _check_logs(release, application.token.read_text())
-    release.kubernetes.kubelet.check_exits(set())
     application.kubectl("delete", "pod", POD)
+    # These pods run the command line, which exits with 130 at a signal.
+    interrupted = {POD, *release.pods("quorate-admin")}
     release.uninstall()
-    # `quorate tail` doesn't exit with 0 at a signal.
-    release.kubernetes.kubelet.check_exits({POD})
+    release.kubernetes.kubelet.check_exits(interrupted)
 
 
 def _install(release: Release) -> Authority:
@@ -105,9 +105,10 @@ def _refuse_others(release: Release, application: Application) -> None:
         print(f"  - a token of {what}:", flush=True)
         for protocol, done in refusals.items():
             answer = done.stdout + done.stderr
-            print(f"    | {protocol}: {answer.strip().splitlines()[-1:]}", flush=True)
             assert done.returncode != 0, f"{protocol} accepts {what}"
-            assert reason in answer, f"{protocol} doesn't give the reason: {answer}"
+            lines = [line for line in answer.splitlines() if reason in line]
+            assert lines, f"{protocol} doesn't give the reason: {answer}"
+            print(f"    | {protocol}: {lines[-1]}", flush=True)
         _check_logs(release, token.read_text())
     assert "refused" not in release.admin("read", LOG)
 

@@ -87,7 +87,7 @@ def change_to_logins(scenario: Scenario) -> None:
     """A running cluster begins to trust service accounts, and its Kafka gateways give up their secret."""
     release = scenario.release
     release.upgrade("the nodes trust service accounts", {"logins": {"kubernetesIssuer": release.kubernetes_issuer()}})
-    release.admin("access", "login", "kafka", release.login(f"{NAME}-kafka"))
+    release.admin("access", "add", "kafka", "--login", release.login(f"{NAME}-kafka"))
     listener = {"serviceType": "ClusterIP", "domain": f"{release.namespace}.svc", "certificateSecret": "external"}
     release.put_certificate("external", f"DNS:*.{release.namespace}.svc")
     kafka = {"tokenSecret": "", "serviceAccountLogin": True, "externalListener": listener}
