@@ -169,7 +169,7 @@ check "so does this one" appended_all "$new_bin"
 echo "line of $commit" | tee -a "$RUN_DIR/lines" | "$old_bin/quorate" append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 echo "line of this version" | tee -a "$RUN_DIR/lines" | quorate append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 check "both go on appending" appended_all "$new_bin"
-{ head -c $((RECORD_BYTES / 4 * 3)) /dev/urandom | base64 -w 0; echo; } >"$RUN_DIR/largest"
+{ head -c $((RECORD_BYTES * 3 / 4)) /dev/urandom | base64 -w 0; echo; } >"$RUN_DIR/largest"
 check "this client appends a record of 10 MiB" appends_largest
 check "the client of $commit reads it" serves "$NODES" "$old_bin" "$LARGEST_LOG" "$RUN_DIR/largest"
 check "node $NODES still serves the large batches" serves "$NODES" "$new_bin" "$LARGE_LOG" "$RUN_DIR/large"

@@ -172,10 +172,10 @@ impl Copier {
     }
 
     async fn settle_oldest(&mut self) -> Result<()> {
-        let settled = self.receive_oldest().await;
+        let Err(refusal) = self.receive_oldest().await else { return Ok(()) };
         // A refusal ends the stream, so it can arrive in place of the answer to an earlier request.
-        let unanswered = self.pending.iter().map(|(request, _)| request);
-        settled.map_err(|error| large::explain(error, unanswered))
+        let unanswered: Vec<_> = self.pending.iter().map(|(request, _)| request).collect();
+        Err(large::explain(&self.client, refusal, &unanswered).await)
     }
 
     /// Gets the answer to the oldest request, on a new stream if necessary.

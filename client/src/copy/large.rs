@@ -5,10 +5,12 @@ use std::fmt;
 use quorate_packing::record_bytes;
 use quorate_proto::v1::{self as wire, Row, StoredBatch};
 
-use super::CopyRequest;
+use super::{CopyRequest, schedules};
 use crate::{
     batch::{MAX_SMALL_RECORD_BYTES, Records},
+    client::Client,
     errors::{Error, ErrorKind},
+    transport::Endpoint,
 };
 
 /// A record over [`MAX_SMALL_RECORD_BYTES`]. Its text says what a copy of it needs.
@@ -81,87 +83,104 @@ fn sizes(batch: &StoredBatch) -> impl Iterator<Item = (u64, usize)> + use<> {
     (batch.first_offset..).zip(sizes)
 }
 
-/// Whether a target that is too old for a large record answers with this error.
-fn may_be_outdated(error: &Error) -> bool {
-    match (error.kind(), error.limit()) {
-        (ErrorKind::Unsupported, _) => true,
-        // Releases before 0.10.0 know only their limits, or refuse the whole message without a detail.
-        (ErrorKind::Invalid, Some((limit, _))) => {
-            matches!(limit, "record_bytes" | "batch_bytes" | "copy_bytes")
-        }
-        (ErrorKind::Invalid, None) => !error.is_from_node(),
-        _ => false,
+/// Whether the refusal comes from a cluster that is too old for large records. A node before release 0.10.0 reports
+/// only that a limit is exceeded, so it is asked for a call of that release.
+async fn is_outdated(client: &Client, refusal: &Error, log: &str) -> bool {
+    if refusal.kind() == ErrorKind::Unsupported {
+        return true;
     }
+    let Some(Ok(node)) = refusal.endpoint().map(Endpoint::new) else { return false };
+    let transport = &*client.shared.transport;
+    let support = schedules::check_support(transport, &node, log, client.timeout()).await;
+    support.is_err_and(|error| error.kind() == ErrorKind::Unsupported)
 }
 
 /// Names the large record that has caused the refusal of one of these requests, if there is one.
-pub(super) fn explain<'a>(
-    error: Error,
-    mut requests: impl Iterator<Item = &'a CopyRequest>,
-) -> Error {
-    let cause = may_be_outdated(&error).then(|| requests.find_map(LargeRecord::first_in));
-    match cause.flatten() {
-        Some(record) => Error::of(ErrorKind::Unsupported, format!("{record}; upgrade them"))
-            .with_effect(error.effect()),
-        None => error,
+pub(super) async fn explain(client: &Client, refusal: Error, requests: &[&CopyRequest]) -> Error {
+    if !matches!(refusal.kind(), ErrorKind::Invalid | ErrorKind::Unsupported) {
+        return refusal;
     }
+    let large = requests.iter().copied().find_map(LargeRecord::first_in);
+    let Some(record) = large else { return refusal };
+    if !is_outdated(client, &refusal, &record.log).await {
+        return refusal;
+    }
+    Error::of(ErrorKind::Unsupported, format!("{record}; upgrade them"))
+        .with_effect(refusal.effect())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::{sync::Arc, time::Duration};
+
     use quorate_proto::copy::v1::{LogCopy, LogUpdate, MirrorLogs, Rows};
 
     use super::*;
-    use crate::Batch;
+    use crate::{Batch, Result, transport::Transport};
 
-    fn refusal(kind: wire::ErrorKind, limit: &str) -> Error {
-        let limit = limit.to_owned();
-        Error::from_detail(wire::ErrorDetail { kind: kind.into(), limit, ..Default::default() })
+    const ADDRESS: &str = "127.0.0.1:1";
+
+    struct Node {
+        is_old: bool,
+    }
+
+    #[async_trait::async_trait]
+    impl Transport for Node {
+        async fn list_cursors(
+            &self,
+            _: &Endpoint,
+            _: wire::ListCursorsRequest,
+            _: Duration,
+        ) -> Result<wire::ListCursorsResponse> {
+            let kind = if self.is_old { ErrorKind::Unsupported } else { ErrorKind::Invalid };
+            Err(Error::of(kind, "refused"))
+        }
+    }
+
+    async fn explained(node: Node, kind: ErrorKind, requests: &[&CopyRequest]) -> Error {
+        let client = Client::builder().endpoints([ADDRESS]).transport(Arc::new(node));
+        explain(&client.build().unwrap(), Error::of(kind, "refused").at(ADDRESS), requests).await
     }
 
     /// Its second record, at offset 8, has this size.
     fn restore_with(bytes: usize) -> CopyRequest {
-        let batch = Batch::of([vec![0], vec![0; bytes]]).unwrap().bytes().clone();
+        let batch = Batch::of([vec![0_u8], vec![0; bytes]]).unwrap().bytes().clone();
         let batches = vec![StoredBatch { first_offset: 7, count: 2, batch, ..Default::default() }];
         let log = LogCopy { name: "l".into(), batches, ..Default::default() };
         CopyRequest { logs: vec![log], mirror: None }
     }
 
-    #[test]
-    fn the_refusal_of_any_release_names_the_log_the_offset_and_the_needed_release() {
-        let value = vec![0; MAX_SMALL_RECORD_BYTES + 1].into();
-        let record = Some(wire::Record { value, ..Default::default() });
+    /// Its row, at offset 8, has this size.
+    fn mirror_with(bytes: usize) -> CopyRequest {
+        let record = Some(wire::Record { value: vec![0; bytes].into(), ..Default::default() });
         let rows =
             Rows { rows: vec![Row { record, offset: 8, timestamp_ms: 0 }], ..Default::default() };
         let update = LogUpdate { name: "l".into(), rows: Some(rows), ..Default::default() };
         let mirror = Some(MirrorLogs { logs: vec![update], ..Default::default() });
+        CopyRequest { logs: Vec::new(), mirror }
+    }
+
+    #[tokio::test]
+    async fn the_refusal_of_any_release_names_the_log_the_offset_and_the_needed_release() {
         let small = restore_with(MAX_SMALL_RECORD_BYTES);
-        for large in
-            [restore_with(MAX_SMALL_RECORD_BYTES + 1), CopyRequest { logs: Vec::new(), mirror }]
-        {
-            for error in [
-                refusal(wire::ErrorKind::Unsupported, ""),
-                refusal(wire::ErrorKind::Invalid, "record_bytes"),
-                Error::from_status(&tonic::Status::out_of_range("too large"), true),
-            ] {
-                let explained = explain(error, [&small, &large].into_iter());
-                assert_eq!(explained.kind(), ErrorKind::Unsupported);
-                let message = explained.message();
+        for large in [restore_with, mirror_with].map(|with| with(MAX_SMALL_RECORD_BYTES + 1)) {
+            for (is_old, kind) in [(false, ErrorKind::Unsupported), (true, ErrorKind::Invalid)] {
+                let error = explained(Node { is_old }, kind, &[&small, &large]).await;
+                assert_eq!(error.kind(), ErrorKind::Unsupported);
+                let message = error.message();
                 assert!(message.contains(r#"offset 8 of log "l" has 1048577 bytes"#), "{message}");
                 assert!(message.contains("version 0.10.0"), "{message}");
             }
         }
     }
 
-    #[test]
-    fn other_refusals_stay_as_they_are() {
-        for (limit, bytes) in [
-            ("record_bytes", MAX_SMALL_RECORD_BYTES),
-            ("limits.max_request_mb", MAX_SMALL_RECORD_BYTES + 1),
-            ("", MAX_SMALL_RECORD_BYTES + 1),
-        ] {
-            let error = refusal(wire::ErrorKind::Invalid, limit);
-            assert_eq!(explain(error, [restore_with(bytes)].iter()).kind(), ErrorKind::Invalid);
+    #[tokio::test]
+    async fn other_refusals_stay_as_they_are() {
+        for (is_old, bytes) in [(true, MAX_SMALL_RECORD_BYTES), (false, MAX_SMALL_RECORD_BYTES + 1)]
+        {
+            let error =
+                explained(Node { is_old }, ErrorKind::Invalid, &[&restore_with(bytes)]).await;
+            assert_eq!(error.message(), "refused");
         }
     }
 }

@@ -147,9 +147,11 @@ fn bad_input_is_refused_without_effect() {
         let error = error(&cluster, line);
         assert_eq!((&error["kind"], &error["effect"]), (&json!("INVALID"), &json!("NONE")));
     }
-    let large = cluster.quorate_with(&words("put t k"), &vec![b'v'; (10 << 20) + 1]);
+    let large = cluster.quorate_with(&words("put t k --output json"), &vec![b'v'; (10 << 20) + 1]);
     assert_eq!(large.status.code(), Some(1), "{large:?}");
-    assert!(text(&large.stderr).contains("10.0 MiB"), "{large:?}");
+    for part in ["10.0 MiB", "INVALID", "MAX_RECORD_BYTES"] {
+        assert!(text(&large.stderr).contains(part), "{large:?}");
+    }
     assert_eq!(cluster.quorate_with(&words("append t"), b"no key\n").status.code(), Some(1));
     for (line, code, message) in [
         ("put t --key-hex xyz v", 2, "not hexadecimal"),

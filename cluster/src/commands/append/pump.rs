@@ -44,7 +44,7 @@ impl<E: Into<Failure>> From<E> for Stop {
 impl Stop {
     /// For an error of the input.
     pub fn input(error: &InputError, name: &str) -> Self {
-        let failure = Failure::refused(format!("{name}: {error}"));
+        let failure = Failure::refused(format!("{name}: {error}")).because(error.cause());
         let failure = Failure { advice: error.advice(), ..failure };
         if error.is_about_content() { Self::Input(failure) } else { Self::Failed(failure) }
     }

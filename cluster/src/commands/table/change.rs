@@ -4,7 +4,7 @@ use std::{io::Read as _, os::unix::ffi::OsStrExt, path::Path};
 
 use bytes::Bytes;
 use quorate_client::{
-    AppendOptions, Effect, Error, ErrorKind, ErrorReason, MAX_RECORD_BYTES, Record,
+    AppendOptions, Batch, Effect, Error, ErrorKind, ErrorReason, MAX_RECORD_BYTES, Record,
     table::{Committed, Expect, Table, Write},
 };
 use quorate_kit::{
@@ -71,8 +71,11 @@ async fn value(args: &PutArgs, output: Output) -> Result<Bytes, Failure> {
             .advise("to store an empty value, give '' as the value, or add --allow-empty"));
     }
     if value.len() > MAX_RECORD_BYTES {
+        let refusal = Batch::of([value]).err();
         let what = format!("stdin is larger than a record may be: {}", units::bytes(limit));
-        return Err(Failure::refused(what).advise("split the value, or store a reference to it"));
+        return Err(Failure::refused(what)
+            .because(refusal.as_ref())
+            .advise("split the value, or store a reference to it"));
     }
     Ok(value.into())
 }

@@ -108,7 +108,7 @@ fn compressed(batch: &[u8], form: usize) -> Vec<u8> {
 }
 
 fn decoded(batch: &[u8], rules: Rules) -> Result<Batch, Refusal> {
-    decode(batch, rules, &mut vec![0; MAX_BATCH_BYTES]).map(whole)
+    decode(batch, rules, &mut vec![0; batch.len().max(MAX_BATCH_BYTES)]).map(whole)
 }
 
 fn whole(mut pieces: Vec<Batch>) -> Batch {

@@ -74,6 +74,14 @@ pub enum InputError {
         /// What is wrong with it.
         why: String,
     },
+    /// A record is larger than any log accepts.
+    #[error("{location}: {}", refusal.message())]
+    TooLarge {
+        /// Its line or its number.
+        location: String,
+        /// The SDK's error, which names the limit.
+        refusal: quorate_client::Error,
+    },
 }
 
 impl InputError {
@@ -81,6 +89,13 @@ impl InputError {
     #[must_use]
     pub fn is_about_content(&self) -> bool {
         !matches!(self, Self::Split(SplitError::Io(_)))
+    }
+
+    /// The error whose kind and limit programs get, as they would from an SDK.
+    #[must_use]
+    pub fn cause(&self) -> Option<&quorate_client::Error> {
+        let Self::TooLarge { refusal, .. } = self else { return None };
+        Some(refusal)
     }
 
     /// What the user can do without changing the input.
@@ -296,11 +311,11 @@ impl<'a> Batches<'a> {
     /// batch leaves it to the next one, which happens only next to a record of several MiB.
     fn push(&mut self) -> Result<bool, InputError> {
         let (location, framing) = (self.splitter.location(), self.splitter.framing());
-        let invalid = |why| {
-            let counted = || format!("{} {}", framing.unit(), location.line);
-            let location = if framing.is_json() { location.to_string() } else { counted() };
-            InputError::Record { location, why }
+        let place = || match framing.is_json() {
+            true => location.to_string(),
+            false => format!("{} {}", framing.unit(), location.line),
         };
+        let invalid = |why| InputError::Record { location: place(), why };
         let piece = self.splitter.peek()?.expect("it was just peeked at");
         let mut record = self.form.record(piece, location).map_err(invalid)?;
         if self.needs_keys && record.record.key.is_none() {
@@ -309,12 +324,14 @@ impl<'a> Batches<'a> {
         record.record.headers.extend_from_slice(&self.headers);
         self.notices.check(location.line, piece, &record);
         let keyed = record.record.key.is_some();
-        match record.push_to(&mut self.builder) {
-            Ok(()) => {}
-            Err(error) if matches!(error.limit(), Some(("MAX_BATCH_BYTES", _))) => {
-                return Ok(false);
-            }
-            Err(error) => return Err(invalid(error.message().to_owned())),
+        if let Err(refusal) = record.push_to(&mut self.builder) {
+            return match refusal.limit() {
+                Some(("MAX_BATCH_BYTES", _)) => Ok(false),
+                Some(("MAX_RECORD_BYTES", _)) => {
+                    Err(InputError::TooLarge { location: place(), refusal })
+                }
+                _ => Err(invalid(refusal.message().to_owned())),
+            };
         }
         self.records += 1;
         self.keyed += u64::from(keyed);
