@@ -34,8 +34,9 @@ type Options struct {
 	// CertificateFile and KeyFile are PEM files. The certificate is presented to nodes and names the caller.
 	CertificateFile string
 	KeyFile         string
-	// TokenFile contains a token, which is sent with each call; `quorate access token` issues one. It takes precedence
-	// over a certificate. It is sent only to https:// addresses and to this machine.
+	// TokenFile contains a token, which is sent with each call: one from `quorate access token`, or a JWT from an
+	// identity provider. It takes precedence over a certificate. It is sent only to https:// addresses and to this
+	// machine.
 	//
 	// All files are read again when they change.
 	TokenFile string

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/binary"
+	"regexp"
 	"strings"
 	"sync"
 	"time"
@@ -14,8 +15,10 @@ import (
 const (
 	// The file is read again when a call needs the token and the last read is older than this.
 	lookEvery = time.Second
-	// Longer than any token.
-	maxTokenFileBytes = 4096
+	// Leaves space for the other headers of a call, within HTTP/2's usual 16 KiB.
+	maxJWTBytes = 12 << 10
+	// Holds the longest token, also in UTF-16.
+	maxTokenFileBytes = 32 << 10
 )
 
 // A file with a token. A token that was read stays in use until the file has another one.
@@ -50,12 +53,30 @@ func (f *tokenFile) look() {
 		return
 	}
 	token := strings.TrimSpace(string(text))
-	if !isToken(token) {
-		// The error omits the text, which may be close to a real token.
-		f.problem = newError(ErrInvalid, "%s has no token: a character is wrong or missing", f.path)
-		return
+	// The errors omit the text, which may be close to a real token.
+	switch {
+	case !isToken(token) && !isJWT(token):
+		f.problem = newError(ErrInvalid, "%s has no token: a character is wrong or missing. A token begins with qrt_, "+
+			"or is a signed JWT with nothing around it", f.path)
+	case len(token) > maxJWTBytes:
+		f.problem = newError(ErrInvalid, "the JWT in %s has %d bytes, and the limit is %d: let its issuer leave out "+
+			"claims, such as groups", f.path, len(token), maxJWTBytes)
+	default:
+		f.token = token
 	}
-	f.token = token
+}
+
+// The signature may be empty, because the nodes name what is wrong with such a token.
+var jwtForm = regexp.MustCompile(`^([\w-]+)\.[\w-]*\.[\w-]*$`)
+
+// Whether the text has the form of a JWT (RFC 7515, 7.1). So no other secret is sent by mistake.
+func isJWT(text string) bool {
+	parts := jwtForm.FindStringSubmatch(text)
+	if parts == nil {
+		return false
+	}
+	header, err := base64.RawURLEncoding.Strict().DecodeString(parts[1])
+	return err == nil && strings.HasPrefix(string(header), "{")
 }
 
 // Whether the text is "qrt_", and in URL-safe base64 32 random bytes with their CRC32C. So a mistyped token is never

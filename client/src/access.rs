@@ -24,14 +24,17 @@ const PREFIX: &str = "qrt_";
 const RANDOM_BYTES: usize = 32;
 const SUM_BYTES: usize = 4;
 
-/// A secret that authenticates a principal. The cluster stores only its hash.
+/// A secret that authenticates a principal: one of the cluster's tokens, or a JWT from an identity provider.
 ///
-/// Its text form begins with `qrt_`, so that tools that look for leaked secrets find it, and ends with
-/// a checksum, so that a mistyped one is never sent.
+/// The cluster stores only the hashes of its tokens. They begin with `qrt_`, so that tools that look for leaked secrets
+/// find them, and end with a checksum, so that a mistyped one is never sent. Only the nodes verify a JWT.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessToken(String);
 
 impl AccessToken {
+    /// The longest JWT. It leaves space for the other headers of a call, within HTTP/2's usual 16 KiB.
+    pub const MAX_JWT_BYTES: usize = 12 << 10;
+
     /// Generates a token of 256 random bits.
     #[must_use]
     pub fn generate() -> Self {
@@ -47,6 +50,12 @@ impl AccessToken {
     #[must_use]
     pub fn secret(&self) -> &str {
         &self.0
+    }
+
+    /// Returns whether it is a JWT.
+    #[must_use]
+    pub fn is_jwt(&self) -> bool {
+        !self.0.starts_with(PREFIX)
     }
 
     /// Returns the hash that the cluster stores, for [`TokenHash::sha256`].
@@ -71,7 +80,10 @@ impl FromStr for AccessToken {
         if text.is_empty() {
             return Err(Error::invalid("this is no token: it is empty"));
         }
-        let bytes = text.strip_prefix(PREFIX).and_then(|text| URL_SAFE_NO_PAD.decode(text).ok());
+        let Some(encoded) = text.strip_prefix(PREFIX) else {
+            return check_jwt(text).map(|()| Self(text.to_owned()));
+        };
+        let bytes = URL_SAFE_NO_PAD.decode(encoded).ok();
         let random = bytes.and_then(|bytes| <[u8; RANDOM_BYTES + SUM_BYTES]>::try_from(bytes).ok());
         let random = random.and_then(|bytes| bytes.first_chunk::<RANDOM_BYTES>().copied());
         // The error omits the text, which may be close to a real token.
@@ -80,6 +92,32 @@ impl FromStr for AccessToken {
             .filter(|token| token.0 == text)
             .ok_or_else(|| Error::invalid("this is no token: a character is wrong or missing"))
     }
+}
+
+/// Checks the form of a JWT (RFC 7515, 7.1), so that no other secret is sent by mistake. The signature may be empty,
+/// because the nodes name what is wrong with such a token. Errors omit the text.
+fn check_jwt(text: &str) -> Result<()> {
+    let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
+    let parts: Vec<&str> = text.split('.').collect();
+    let header = URL_SAFE_NO_PAD.decode(parts[0]).unwrap_or_default();
+    let is_jwt = parts.len() == 3
+        && header.starts_with(b"{")
+        && parts.iter().all(|part| part.bytes().all(is_base64));
+    if !is_jwt {
+        return Err(Error::invalid(format!(
+            "this is no token: a character is wrong or missing. A token begins with {PREFIX}, or is a \
+             signed JWT with nothing around it"
+        )));
+    }
+    let limit = AccessToken::MAX_JWT_BYTES;
+    if text.len() > limit {
+        return Err(Error::invalid(format!(
+            "this JWT has {} bytes, and the limit is {limit}: let its issuer leave out claims, such as \
+             groups",
+            text.len()
+        )));
+    }
+    Ok(())
 }
 
 impl Client {

@@ -1,12 +1,7 @@
 //! Which nodes the client trusts, and how it authenticates: certificates and tokens from files, which are reloaded when
 //! they change.
 
-use std::{
-    fmt, fs,
-    path::{Path, PathBuf},
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
 use futures::StreamExt;
 use quorate_proto::v1::{self as wire, append_stream_response::Result as Answer};
@@ -20,17 +15,16 @@ use quorate_tls::{
 use tonic::codegen::http::{HeaderMap, HeaderValue, Uri, header::AUTHORIZATION};
 
 use crate::{
-    access::AccessToken,
     errors::{Error, ErrorKind, Result},
-    runtime::{self, Instant},
+    token_file::{self, TokenFile},
     transport::{Answers, Endpoint},
 };
 
 /// A file with a token is read again when a call needs the token and the last read is older than this.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// Longer than any token; a wrong path may name a file of any size.
-const MAX_TOKEN_FILE_BYTES: u64 = 4096;
+/// See [`ClientBuilder::on_not_authenticated`](crate::ClientBuilder::on_not_authenticated).
+pub(crate) type RefusalListener = Arc<dyn Fn() + Send + Sync>;
 
 /// The settings of a [`ClientBuilder`](crate::ClientBuilder) that concern security.
 #[derive(Clone, Default)]
@@ -41,6 +35,14 @@ pub(crate) struct Settings {
     pub(crate) token: Option<TokenSource>,
     pub(crate) acting_for: Option<String>,
     pub(crate) acting_for_certificate: Option<Presented>,
+    pub(crate) on_refusal: Option<RefusalListener>,
+}
+
+/// The settings that belong to a connection. The others are sent with each call.
+#[derive(PartialEq, Eq, Hash)]
+pub(crate) struct TlsFiles {
+    pub(crate) authorities: Option<PathBuf>,
+    pub(crate) own: Option<(PathBuf, PathBuf)>,
 }
 
 #[derive(Clone)]
@@ -56,6 +58,7 @@ pub(crate) struct Security {
     token: Option<Token>,
     acting_for: Option<HeaderValue>,
     acting_for_certificate: Option<HeaderValue>,
+    on_refusal: Option<RefusalListener>,
 }
 
 impl fmt::Debug for Security {
@@ -77,7 +80,12 @@ impl Settings {
             token: credentials.token.clone(),
             acting_for: first.acting_for.clone().or_else(|| self.acting_for.clone()),
             acting_for_certificate: first.acting_for_certificate.or(self.acting_for_certificate),
+            on_refusal: first.on_refusal.clone(),
         }
+    }
+
+    pub(crate) fn tls_files(&self) -> TlsFiles {
+        TlsFiles { authorities: self.authorities.clone(), own: self.own.clone() }
     }
 
     /// Reads the files for the first time.
@@ -107,7 +115,13 @@ impl Settings {
         let acting_for_certificate = self.acting_for_certificate.map(|certificate| {
             HeaderValue::from_str(&certificate.to_string()).expect("it has no special characters")
         });
-        Ok(Security { tls, token, acting_for: acting_for.transpose()?, acting_for_certificate })
+        Ok(Security {
+            tls,
+            token,
+            acting_for: acting_for.transpose()?,
+            acting_for_certificate,
+            on_refusal: self.on_refusal.clone(),
+        })
     }
 }
 
@@ -154,17 +168,17 @@ impl Security {
     /// The token to send with a call to `to`.
     ///
     /// # Errors
-    /// [`Invalid`](ErrorKind::Invalid) if others could read it on the way, or if its file was
-    /// damaged since the client was created.
+    /// [`Invalid`](ErrorKind::Invalid) if others could read it on the way.
     pub(crate) fn show(&self, to: &Endpoint) -> Result<Shown> {
         let shown = Shown {
             acting_for: self.acting_for.clone(),
             acting_for_certificate: self.acting_for_certificate.clone(),
+            on_refusal: self.on_refusal.clone(),
             ..Shown::default()
         };
         let Some(token) = &self.token else { return Ok(shown) };
         may_carry_a_token(to)?;
-        Ok(Shown { header: Some(token.current(LOOK_EVERY)?), token: Some(token.clone()), ..shown })
+        Ok(Shown { header: Some(token.current(LOOK_EVERY)), token: Some(token.clone()), ..shown })
     }
 }
 
@@ -192,6 +206,7 @@ pub(crate) struct Shown {
     token: Option<Token>,
     acting_for: Option<HeaderValue>,
     acting_for_certificate: Option<HeaderValue>,
+    on_refusal: Option<RefusalListener>,
 }
 
 impl Shown {
@@ -211,10 +226,20 @@ impl Shown {
     /// The same error. If the token was refused and the file has a new one, another attempt helps: so
     /// a token can be replaced while streams that began with the old one are open.
     pub(crate) fn check_refusal(&self, error: Error) -> Error {
-        if error.kind() == ErrorKind::NotAuthenticated && self.is_outdated() {
+        if error.kind() != ErrorKind::NotAuthenticated {
+            return error;
+        }
+        if self.note_refusal() {
             return error.into_retryable();
         }
-        error
+        let Some(Token::File(file)) = &self.token else { return error };
+        let Some(problem) = file.problem() else { return error };
+        let message = format!(
+            "{}; the client still uses its old token, because {}",
+            error.message(),
+            problem.message()
+        );
+        error.with_message(message)
     }
 
     /// The same for the answers of an append stream, where a refusal of one append is an answer.
@@ -222,7 +247,7 @@ impl Shown {
         self,
         answers: Answers<wire::AppendStreamResponse>,
     ) -> Answers<wire::AppendStreamResponse> {
-        if self.header.is_none() {
+        if self.header.is_none() && self.on_refusal.is_none() {
             return answers;
         }
         Box::pin(answers.map(move |answer| {
@@ -230,7 +255,7 @@ impl Shown {
             if let Some(Answer::Error(detail)) = &mut answer.result
                 && detail.kind() == wire::ErrorKind::NotAuthenticated
             {
-                detail.retryable |= self.is_outdated();
+                detail.retryable |= self.note_refusal();
             }
             Ok(answer)
         }))
@@ -248,20 +273,23 @@ impl Shown {
                 matches!(&answer.result, Some(wire::tail_answer::Result::Error(detail))
                     if detail.kind() == wire::ErrorKind::NotAuthenticated)
             });
-            let age = if is_refused { Duration::ZERO } else { LOOK_EVERY };
-            if self.was_outdated(age) { Err(Error::behind()) } else { Ok(message) }
+            let is_outdated =
+                if is_refused { self.note_refusal() } else { self.is_outdated(LOOK_EVERY) };
+            if is_outdated { Err(Error::behind()) } else { Ok(message) }
         }))
     }
 
-    /// Whether the file has another token by now.
-    pub(crate) fn is_outdated(&self) -> bool {
-        self.was_outdated(Duration::ZERO)
+    /// Reports that a node has refused the credentials. Returns whether the file has another token by now.
+    fn note_refusal(&self) -> bool {
+        if let Some(listener) = &self.on_refusal {
+            listener();
+        }
+        self.is_outdated(Duration::ZERO)
     }
 
-    /// The same by a reading of the file that is at most `age` old.
-    fn was_outdated(&self, age: Duration) -> bool {
-        let now = self.token.as_ref().map(|token| token.current(age));
-        now.is_some_and(|now| now.is_ok_and(|now| Some(now) != self.header))
+    /// Whether the file has another token, by a read that is at most `age` old.
+    fn is_outdated(&self, age: Duration) -> bool {
+        self.token.as_ref().map(|token| token.current(age)) != self.header
     }
 }
 
@@ -271,56 +299,21 @@ enum Token {
     File(Arc<TokenFile>),
 }
 
-struct TokenFile {
-    path: PathBuf,
-    /// The header, and when the file was read.
-    last: Mutex<(HeaderValue, Instant)>,
-}
-
 impl Token {
     fn open(source: &TokenSource) -> Result<Self> {
         Ok(match source {
-            TokenSource::Value(token) => Self::Fixed(header(token)?),
-            TokenSource::File(path) => {
-                let last = Mutex::new((read(path)?, runtime::now()));
-                Self::File(Arc::new(TokenFile { path: path.clone(), last }))
-            }
+            TokenSource::Value(token) => Self::Fixed(token_file::header(token)?),
+            TokenSource::File(path) => Self::File(Arc::new(TokenFile::open(path)?)),
         })
     }
 
     /// The token, as it was at most `age` ago.
-    fn current(&self, age: Duration) -> Result<HeaderValue> {
-        let file = match self {
-            Self::Fixed(header) => return Ok(header.clone()),
-            Self::File(file) => file,
-        };
-        let mut last = file.last.lock().expect("nothing panics while holding it");
-        if last.1.elapsed() >= age {
-            *last = (read(&file.path)?, runtime::now());
+    fn current(&self, age: Duration) -> HeaderValue {
+        match self {
+            Self::Fixed(header) => header.clone(),
+            Self::File(file) => file.current(age),
         }
-        Ok(last.0.clone())
     }
-}
-
-fn read(path: &Path) -> Result<HeaderValue> {
-    let unusable = |why: &dyn fmt::Display| {
-        Error::invalid(format!("the file with the token, {}, can't be used: {why}", path.display()))
-    };
-    let size = fs::metadata(path).map_err(|why| unusable(&why))?.len();
-    if size > MAX_TOKEN_FILE_BYTES {
-        return Err(unusable(&format!("it has {size} bytes, and a token has about 50")));
-    }
-    let text = quorate_tls::material::plain_text(path).map_err(|why| unusable(&why))?;
-    header(&text).map_err(|why| unusable(&why.message()))
-}
-
-/// The value of the header `authorization`.
-fn header(token: &str) -> Result<HeaderValue> {
-    let token: AccessToken = token.parse()?;
-    let text = format!("Bearer {}", token.secret());
-    let mut header = HeaderValue::from_str(&text).expect("a token has no special characters");
-    header.set_sensitive(true);
-    Ok(header)
 }
 
 #[cfg(test)]

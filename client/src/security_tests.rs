@@ -1,3 +1,6 @@
+use std::fs;
+
+use proptest::prelude::*;
 use quorate_tls::{
     authority::{Authority, Wanted as Certificate},
     identity::Identity,
@@ -5,7 +8,7 @@ use quorate_tls::{
 use uuid::Uuid;
 
 use super::*;
-use crate::{Client, ClientBuilder};
+use crate::{AccessToken, Client, ClientBuilder, runtime};
 
 fn refused(builder: ClientBuilder) -> String {
     let error = builder.build().expect_err("it is refused");
@@ -72,9 +75,81 @@ fn a_new_token_in_the_file_is_used() {
     assert!(retryable());
     // Whoever replaces a file may be in the middle of it.
     write(&new.secret()[..20]);
-    assert!(!retryable());
+    assert!(retryable(), "the last whole token stays in use");
     let message = refused(at("localhost:1").token_file(&path));
     assert!(message.contains(path.to_str().unwrap()) && message.contains("wrong or missing"));
+}
+
+/// Has the form of a JWT, and this length. Its header is `{"alg":"ES256"}`.
+fn jwt(bytes: usize) -> String {
+    format!("{:A<bytes$}", "eyJhbGciOiJFUzI1NiJ9.e30.")
+}
+
+#[test]
+fn a_jwt_is_a_token_up_to_its_limit() {
+    for text in [jwt(0), jwt(900), jwt(AccessToken::MAX_JWT_BYTES)] {
+        let token: AccessToken = format!("{text}\r\n").parse().unwrap();
+        assert!(token.is_jwt() && token.secret() == text);
+    }
+    assert!(!AccessToken::generate().is_jwt());
+    let good = jwt(90);
+    for (text, why) in [
+        (jwt(AccessToken::MAX_JWT_BYTES + 1), "12289 bytes, and the limit is 12288"),
+        (format!("Bearer {good}"), "nothing around it"),
+        (format!("{{\"access_token\": \"{good}\"}}"), "nothing around it"),
+        (format!("{good}.AAAA.AAAA"), "signed JWT"),
+        (format!("{good}\nAAAA"), "signed JWT"),
+        ("mail.example.org".to_owned(), "signed JWT"),
+    ] {
+        let message = refused(at("localhost:1").token(text));
+        assert!(message.contains(why) && !message.contains("eyJ"), "{message}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn whatever_is_taken_for_a_token_fits_into_a_header(
+        text in "(qrt_|e30\\.|eyJ9\\.A\\.)?[-_.A= é\n\0]{0,6}",
+    ) {
+        if let Ok(header) = token_file::header(&text) {
+            prop_assert_eq!(header.to_str().unwrap(), format!("Bearer {}", text.trim()));
+            prop_assert_eq!(text.matches('.').count(), 2);
+        }
+    }
+}
+
+/// The kubelet writes a new folder, and then replaces the link through which the file's own link leads.
+#[cfg(unix)]
+#[test]
+fn a_token_stays_in_use_until_another_one_is_behind_the_files_links() {
+    use std::os::unix::fs::symlink;
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name);
+    let project = |folder: &str, content: &[u8]| {
+        fs::create_dir(path(folder)).unwrap();
+        fs::write(path(folder).join("token"), content).unwrap();
+        symlink(folder, path("..next")).unwrap();
+        fs::rename(path("..next"), path("..data")).unwrap();
+    };
+    project("first", jwt(100).as_bytes());
+    symlink("..data/token", path("token")).unwrap();
+    let token = Some(TokenSource::File(path("token")));
+    let security = Settings { token, ..Settings::default() }.open().unwrap();
+    let show = || security.show(&Endpoint::new("localhost:1").unwrap()).unwrap();
+    let first = show();
+    let refusal = || first.check_refusal(Error::of(ErrorKind::NotAuthenticated, "it has expired"));
+
+    project("empty", b"");
+    assert!(!refusal().is_retryable());
+    assert!(refusal().message().contains("still uses its old token"), "{}", refusal());
+    assert_eq!(show().header, first.header);
+
+    let longest = jwt(AccessToken::MAX_JWT_BYTES);
+    let as_powershell_saves_it: Vec<u8> =
+        format!("\u{feff}{longest}\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
+    project("second", &as_powershell_saves_it);
+    assert!(refusal().is_retryable());
+    assert_eq!(show().header.unwrap(), format!("Bearer {longest}"));
 }
 
 #[test]

@@ -429,7 +429,7 @@ func (x MemberGoal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberGoal_Kind.Descriptor instead.
 func (MemberGoal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62, 0}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64, 0}
 }
 
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
@@ -442,6 +442,7 @@ type Rule struct {
 	Actions []string `protobuf:"bytes,1,rep,name=actions,proto3" json:"actions,omitempty"`
 	// An exact name, a prefix that ends with '/', ':' or '.' and a '*' ("orders/*"), or "*". The actions
 	// observe, operate, access, delegate and admin concern the cluster and need "*".
+	// From format level 15 on, a prefix may also end with '-' or '_'.
 	// From format level 14 on, "orders/#" names a topic: the logs "orders" and "orders/1" to "orders/9999". From
 	// level 15 on, it leaves out an existing log that is not a partition, unless the principal has created that log.
 	Logs          string `protobuf:"bytes,2,opt,name=logs,proto3" json:"logs,omitempty"`
@@ -548,6 +549,141 @@ func (x *Token) GetExpiresMs() uint64 {
 	return 0
 }
 
+// The JWTs of an identity provider that stand for a principal. A login is one of the principal's tokens. Its `sha256` is
+// that of a zero byte, followed by the three fields with a space between them.
+type Login struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The issuer's URL, as in the claim `iss`.
+	Issuer string `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
+	// The name of a claim, such as "sub".
+	Claim string `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"`
+	// The claim has exactly this value, or is a list that contains it.
+	Value         string `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Login) Reset() {
+	*x = Login{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Login) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Login) ProtoMessage() {}
+
+func (x *Login) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Login.ProtoReflect.Descriptor instead.
+func (*Login) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Login) GetIssuer() string {
+	if x != nil {
+		return x.Issuer
+	}
+	return ""
+}
+
+func (x *Login) GetClaim() string {
+	if x != nil {
+		return x.Claim
+	}
+	return ""
+}
+
+func (x *Login) GetValue() string {
+	if x != nil {
+		return x.Value
+	}
+	return ""
+}
+
+// An entry of a node's setting auth.issuers.
+type Issuer struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Url      string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
+	Audience string                 `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`
+	// The claims that are looked up, in this order.
+	Claims        []string `protobuf:"bytes,4,rep,name=claims,proto3" json:"claims,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Issuer) Reset() {
+	*x = Issuer{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Issuer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Issuer) ProtoMessage() {}
+
+func (x *Issuer) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Issuer.ProtoReflect.Descriptor instead.
+func (*Issuer) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Issuer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Issuer) GetUrl() string {
+	if x != nil {
+		return x.Url
+	}
+	return ""
+}
+
+func (x *Issuer) GetAudience() string {
+	if x != nil {
+		return x.Audience
+	}
+	return ""
+}
+
+func (x *Issuer) GetClaims() []string {
+	if x != nil {
+		return x.Claims
+	}
+	return nil
+}
+
 // An identity with permissions.
 type Principal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -571,14 +707,18 @@ type Principal struct {
 	// Its appends and logs also count in the quotas of this principal, and of that one's sponsors. It is a dependant of
 	// them all. A principal with limits becomes the sponsor of those that it creates. In a change, absent leaves the
 	// sponsor as it is, and "" removes it. Only an administrator can change it. Requires format level 15.
-	Sponsor       *string `protobuf:"bytes,9,opt,name=sponsor,proto3,oneof" json:"sponsor,omitempty"`
+	Sponsor *string `protobuf:"bytes,9,opt,name=sponsor,proto3,oneof" json:"sponsor,omitempty"`
+	// Says which of `tokens` are logins. To add a login, list it in both fields; to revoke it, remove its token. In a
+	// change, a login that the principal has already may be left out here. Only an administrator can add or prolong a
+	// login. Requires format level 15.
+	Logins        []*Login `protobuf:"bytes,10,rep,name=logins,proto3" json:"logins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Principal) Reset() {
 	*x = Principal{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -590,7 +730,7 @@ func (x *Principal) String() string {
 func (*Principal) ProtoMessage() {}
 
 func (x *Principal) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[2]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -603,7 +743,7 @@ func (x *Principal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Principal.ProtoReflect.Descriptor instead.
 func (*Principal) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{2}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Principal) GetName() string {
@@ -669,6 +809,13 @@ func (x *Principal) GetSponsor() string {
 	return ""
 }
 
+func (x *Principal) GetLogins() []*Login {
+	if x != nil {
+		return x.Logins
+	}
+	return nil
+}
+
 // A client certificate that is refused from then on.
 type CertificateRevocation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -683,7 +830,7 @@ type CertificateRevocation struct {
 
 func (x *CertificateRevocation) Reset() {
 	*x = CertificateRevocation{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -695,7 +842,7 @@ func (x *CertificateRevocation) String() string {
 func (*CertificateRevocation) ProtoMessage() {}
 
 func (x *CertificateRevocation) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[3]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -708,7 +855,7 @@ func (x *CertificateRevocation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CertificateRevocation.ProtoReflect.Descriptor instead.
 func (*CertificateRevocation) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{3}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *CertificateRevocation) GetPrincipal() string {
@@ -735,7 +882,7 @@ type GetAccessRequest struct {
 
 func (x *GetAccessRequest) Reset() {
 	*x = GetAccessRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -747,7 +894,7 @@ func (x *GetAccessRequest) String() string {
 func (*GetAccessRequest) ProtoMessage() {}
 
 func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[4]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -760,7 +907,7 @@ func (x *GetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessRequest.ProtoReflect.Descriptor instead.
 func (*GetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{4}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *GetAccessRequest) GetName() string {
@@ -784,13 +931,17 @@ type GetAccessResponse struct {
 	Administrators []string `protobuf:"bytes,5,rep,name=administrators,proto3" json:"administrators,omitempty"`
 	// Whether the cluster's format level allows principals to have a sponsor.
 	AllowsSponsors bool `protobuf:"varint,6,opt,name=allows_sponsors,json=allowsSponsors,proto3" json:"allows_sponsors,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Whether it allows logins. Releases before 0.10.0 ignore `Principal.logins`.
+	AllowsLogins bool `protobuf:"varint,7,opt,name=allows_logins,json=allowsLogins,proto3" json:"allows_logins,omitempty"`
+	// The setting auth.issuers of the node that answers.
+	Issuers       []*Issuer `protobuf:"bytes,8,rep,name=issuers,proto3" json:"issuers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetAccessResponse) Reset() {
 	*x = GetAccessResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -802,7 +953,7 @@ func (x *GetAccessResponse) String() string {
 func (*GetAccessResponse) ProtoMessage() {}
 
 func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[5]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -815,7 +966,7 @@ func (x *GetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetAccessResponse.ProtoReflect.Descriptor instead.
 func (*GetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{5}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *GetAccessResponse) GetRevision() uint64 {
@@ -860,6 +1011,20 @@ func (x *GetAccessResponse) GetAllowsSponsors() bool {
 	return false
 }
 
+func (x *GetAccessResponse) GetAllowsLogins() bool {
+	if x != nil {
+		return x.AllowsLogins
+	}
+	return false
+}
+
+func (x *GetAccessResponse) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
+}
+
 type ChangeAccessRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Principals to add, or to replace as a whole.
@@ -886,7 +1051,7 @@ type ChangeAccessRequest struct {
 
 func (x *ChangeAccessRequest) Reset() {
 	*x = ChangeAccessRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -898,7 +1063,7 @@ func (x *ChangeAccessRequest) String() string {
 func (*ChangeAccessRequest) ProtoMessage() {}
 
 func (x *ChangeAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[6]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -911,7 +1076,7 @@ func (x *ChangeAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccessRequest.ProtoReflect.Descriptor instead.
 func (*ChangeAccessRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{6}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChangeAccessRequest) GetSet() []*Principal {
@@ -977,7 +1142,7 @@ type AccessOrigin struct {
 
 func (x *AccessOrigin) Reset() {
 	*x = AccessOrigin{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -989,7 +1154,7 @@ func (x *AccessOrigin) String() string {
 func (*AccessOrigin) ProtoMessage() {}
 
 func (x *AccessOrigin) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[7]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1002,7 +1167,7 @@ func (x *AccessOrigin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessOrigin.ProtoReflect.Descriptor instead.
 func (*AccessOrigin) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{7}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AccessOrigin) GetClusterId() []byte {
@@ -1042,7 +1207,7 @@ type ChangeAccessResponse struct {
 
 func (x *ChangeAccessResponse) Reset() {
 	*x = ChangeAccessResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1054,7 +1219,7 @@ func (x *ChangeAccessResponse) String() string {
 func (*ChangeAccessResponse) ProtoMessage() {}
 
 func (x *ChangeAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[8]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1067,7 +1232,7 @@ func (x *ChangeAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeAccessResponse.ProtoReflect.Descriptor instead.
 func (*ChangeAccessResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{8}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ChangeAccessResponse) GetRevision() uint64 {
@@ -1110,7 +1275,7 @@ type ExplainAccessRequest struct {
 
 func (x *ExplainAccessRequest) Reset() {
 	*x = ExplainAccessRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1287,7 @@ func (x *ExplainAccessRequest) String() string {
 func (*ExplainAccessRequest) ProtoMessage() {}
 
 func (x *ExplainAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[9]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1300,7 @@ func (x *ExplainAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainAccessRequest.ProtoReflect.Descriptor instead.
 func (*ExplainAccessRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{9}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ExplainAccessRequest) GetName() string {
@@ -1170,7 +1335,7 @@ type ExplainAccessResponse struct {
 
 func (x *ExplainAccessResponse) Reset() {
 	*x = ExplainAccessResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1182,7 +1347,7 @@ func (x *ExplainAccessResponse) String() string {
 func (*ExplainAccessResponse) ProtoMessage() {}
 
 func (x *ExplainAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[10]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1195,7 +1360,7 @@ func (x *ExplainAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainAccessResponse.ProtoReflect.Descriptor instead.
 func (*ExplainAccessResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{10}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ExplainAccessResponse) GetAllowed() bool {
@@ -1220,7 +1385,7 @@ type WhoAmIRequest struct {
 
 func (x *WhoAmIRequest) Reset() {
 	*x = WhoAmIRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1232,7 +1397,7 @@ func (x *WhoAmIRequest) String() string {
 func (*WhoAmIRequest) ProtoMessage() {}
 
 func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[11]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1245,7 +1410,7 @@ func (x *WhoAmIRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIRequest.ProtoReflect.Descriptor instead.
 func (*WhoAmIRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{11}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{13}
 }
 
 type WhoAmIResponse struct {
@@ -1262,15 +1427,24 @@ type WhoAmIResponse struct {
 	// The caller's rules, as this node has them. Empty if permissions are not enforced. Releases before 0.9.0 don't set it.
 	Rules *CallerRules `protobuf:"bytes,5,opt,name=rules,proto3" json:"rules,omitempty"`
 	// Releases before 0.10.0 set neither of these.
-	Quotas        *CallerQuotas   `protobuf:"bytes,6,opt,name=quotas,proto3" json:"quotas,omitempty"`
-	Exclusive     *ExclusiveNames `protobuf:"bytes,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	Quotas    *CallerQuotas   `protobuf:"bytes,6,opt,name=quotas,proto3" json:"quotas,omitempty"`
+	Exclusive *ExclusiveNames `protobuf:"bytes,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
+	// Only for a caller with a JWT: the time left until its `exp`, by this node's clock. It is 0 after that, while the node
+	// still allows for clock error.
+	ExpiresInMs *uint64 `protobuf:"varint,8,opt,name=expires_in_ms,json=expiresInMs,proto3,oneof" json:"expires_in_ms,omitempty"`
+	// The login that the JWT has matched, and its claim `sub`.
+	Login   *Login `protobuf:"bytes,9,opt,name=login,proto3" json:"login,omitempty"`
+	Subject string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
+	// The fewest voters that one of this node's groups has. A majority of them stores each acknowledged record. 0: the
+	// node has no group yet, or runs a release before 0.10.0.
+	Voters        uint32 `protobuf:"varint,11,opt,name=voters,proto3" json:"voters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *WhoAmIResponse) Reset() {
 	*x = WhoAmIResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1282,7 +1456,7 @@ func (x *WhoAmIResponse) String() string {
 func (*WhoAmIResponse) ProtoMessage() {}
 
 func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[12]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1295,7 +1469,7 @@ func (x *WhoAmIResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WhoAmIResponse.ProtoReflect.Descriptor instead.
 func (*WhoAmIResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{12}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WhoAmIResponse) GetName() string {
@@ -1347,6 +1521,34 @@ func (x *WhoAmIResponse) GetExclusive() *ExclusiveNames {
 	return nil
 }
 
+func (x *WhoAmIResponse) GetExpiresInMs() uint64 {
+	if x != nil && x.ExpiresInMs != nil {
+		return *x.ExpiresInMs
+	}
+	return 0
+}
+
+func (x *WhoAmIResponse) GetLogin() *Login {
+	if x != nil {
+		return x.Login
+	}
+	return nil
+}
+
+func (x *WhoAmIResponse) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *WhoAmIResponse) GetVoters() uint32 {
+	if x != nil {
+		return x.Voters
+	}
+	return 0
+}
+
 // The limits that apply to a caller: the lowest of its own, and of the principals that are charged for it.
 type CallerQuotas struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1361,7 +1563,7 @@ type CallerQuotas struct {
 
 func (x *CallerQuotas) Reset() {
 	*x = CallerQuotas{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1373,7 +1575,7 @@ func (x *CallerQuotas) String() string {
 func (*CallerQuotas) ProtoMessage() {}
 
 func (x *CallerQuotas) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[13]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1386,7 +1588,7 @@ func (x *CallerQuotas) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerQuotas.ProtoReflect.Descriptor instead.
 func (*CallerQuotas) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{13}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *CallerQuotas) GetAppendsPerS() uint64 {
@@ -1428,7 +1630,7 @@ type ExclusiveNames struct {
 
 func (x *ExclusiveNames) Reset() {
 	*x = ExclusiveNames{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1440,7 +1642,7 @@ func (x *ExclusiveNames) String() string {
 func (*ExclusiveNames) ProtoMessage() {}
 
 func (x *ExclusiveNames) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[14]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1453,7 +1655,7 @@ func (x *ExclusiveNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExclusiveNames.ProtoReflect.Descriptor instead.
 func (*ExclusiveNames) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{14}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExclusiveNames) GetPatterns() []string {
@@ -1473,7 +1675,7 @@ type CallerRules struct {
 
 func (x *CallerRules) Reset() {
 	*x = CallerRules{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1485,7 +1687,7 @@ func (x *CallerRules) String() string {
 func (*CallerRules) ProtoMessage() {}
 
 func (x *CallerRules) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[15]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1498,7 +1700,7 @@ func (x *CallerRules) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallerRules.ProtoReflect.Descriptor instead.
 func (*CallerRules) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{15}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *CallerRules) GetRules() []*Rule {
@@ -1516,7 +1718,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1528,7 +1730,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[16]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1541,7 +1743,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{16}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
 }
 
 type StatusResponse struct {
@@ -1591,7 +1793,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1805,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[17]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1818,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{17}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StatusResponse) GetClusterId() []byte {
@@ -1810,7 +2012,7 @@ type ServiceReport struct {
 
 func (x *ServiceReport) Reset() {
 	*x = ServiceReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1822,7 +2024,7 @@ func (x *ServiceReport) String() string {
 func (*ServiceReport) ProtoMessage() {}
 
 func (x *ServiceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[18]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1835,7 +2037,7 @@ func (x *ServiceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceReport.ProtoReflect.Descriptor instead.
 func (*ServiceReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{18}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ServiceReport) GetInstance() uint64 {
@@ -1903,7 +2105,7 @@ type ReportServiceRequest struct {
 
 func (x *ReportServiceRequest) Reset() {
 	*x = ReportServiceRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1915,7 +2117,7 @@ func (x *ReportServiceRequest) String() string {
 func (*ReportServiceRequest) ProtoMessage() {}
 
 func (x *ReportServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[19]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1928,7 +2130,7 @@ func (x *ReportServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServiceRequest.ProtoReflect.Descriptor instead.
 func (*ReportServiceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{19}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ReportServiceRequest) GetReport() *ServiceReport {
@@ -1949,7 +2151,7 @@ type ReportServiceResponse struct {
 
 func (x *ReportServiceResponse) Reset() {
 	*x = ReportServiceResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1961,7 +2163,7 @@ func (x *ReportServiceResponse) String() string {
 func (*ReportServiceResponse) ProtoMessage() {}
 
 func (x *ReportServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1974,7 +2176,7 @@ func (x *ReportServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServiceResponse.ProtoReflect.Descriptor instead.
 func (*ReportServiceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReportServiceResponse) GetOtherNodes() []string {
@@ -1998,7 +2200,7 @@ type ServiceStatus struct {
 
 func (x *ServiceStatus) Reset() {
 	*x = ServiceStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2212,7 @@ func (x *ServiceStatus) String() string {
 func (*ServiceStatus) ProtoMessage() {}
 
 func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2225,7 @@ func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceStatus.ProtoReflect.Descriptor instead.
 func (*ServiceStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ServiceStatus) GetReport() *ServiceReport {
@@ -2097,7 +2299,7 @@ type LinkStatus struct {
 
 func (x *LinkStatus) Reset() {
 	*x = LinkStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2109,7 +2311,7 @@ func (x *LinkStatus) String() string {
 func (*LinkStatus) ProtoMessage() {}
 
 func (x *LinkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2122,7 +2324,7 @@ func (x *LinkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkStatus.ProtoReflect.Descriptor instead.
 func (*LinkStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *LinkStatus) GetName() string {
@@ -2303,7 +2505,7 @@ type LinkContact struct {
 
 func (x *LinkContact) Reset() {
 	*x = LinkContact{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2315,7 +2517,7 @@ func (x *LinkContact) String() string {
 func (*LinkContact) ProtoMessage() {}
 
 func (x *LinkContact) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2328,7 +2530,7 @@ func (x *LinkContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkContact.ProtoReflect.Descriptor instead.
 func (*LinkContact) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *LinkContact) GetSilentMs() uint64 {
@@ -2383,7 +2585,7 @@ type RunnerStatus struct {
 
 func (x *RunnerStatus) Reset() {
 	*x = RunnerStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2395,7 +2597,7 @@ func (x *RunnerStatus) String() string {
 func (*RunnerStatus) ProtoMessage() {}
 
 func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2408,7 +2610,7 @@ func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerStatus.ProtoReflect.Descriptor instead.
 func (*RunnerStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RunnerStatus) GetName() string {
@@ -2489,7 +2691,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2501,7 +2703,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2514,7 +2716,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Alarm) GetName() string {
@@ -2574,7 +2776,7 @@ type RecentRequest struct {
 
 func (x *RecentRequest) Reset() {
 	*x = RecentRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2788,7 @@ func (x *RecentRequest) String() string {
 func (*RecentRequest) ProtoMessage() {}
 
 func (x *RecentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2801,7 @@ func (x *RecentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentRequest.ProtoReflect.Descriptor instead.
 func (*RecentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 type RecentResponse struct {
@@ -2623,7 +2825,7 @@ type RecentResponse struct {
 
 func (x *RecentResponse) Reset() {
 	*x = RecentResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2635,7 +2837,7 @@ func (x *RecentResponse) String() string {
 func (*RecentResponse) ProtoMessage() {}
 
 func (x *RecentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2648,7 +2850,7 @@ func (x *RecentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentResponse.ProtoReflect.Descriptor instead.
 func (*RecentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RecentResponse) GetUntilMs() uint64 {
@@ -2724,7 +2926,7 @@ type TopicShare struct {
 
 func (x *TopicShare) Reset() {
 	*x = TopicShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2736,7 +2938,7 @@ func (x *TopicShare) String() string {
 func (*TopicShare) ProtoMessage() {}
 
 func (x *TopicShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2749,7 +2951,7 @@ func (x *TopicShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicShare.ProtoReflect.Descriptor instead.
 func (*TopicShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TopicShare) GetName() string {
@@ -2826,7 +3028,7 @@ type ConsumerShare struct {
 
 func (x *ConsumerShare) Reset() {
 	*x = ConsumerShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +3040,7 @@ func (x *ConsumerShare) String() string {
 func (*ConsumerShare) ProtoMessage() {}
 
 func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +3053,7 @@ func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerShare.ProtoReflect.Descriptor instead.
 func (*ConsumerShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *ConsumerShare) GetCursor() string {
@@ -2882,7 +3084,7 @@ type KafkaGateway struct {
 
 func (x *KafkaGateway) Reset() {
 	*x = KafkaGateway{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2894,7 +3096,7 @@ func (x *KafkaGateway) String() string {
 func (*KafkaGateway) ProtoMessage() {}
 
 func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2907,7 +3109,7 @@ func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGateway.ProtoReflect.Descriptor instead.
 func (*KafkaGateway) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *KafkaGateway) GetId() int32 {
@@ -2946,7 +3148,7 @@ type GroupCursors struct {
 
 func (x *GroupCursors) Reset() {
 	*x = GroupCursors{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2958,7 +3160,7 @@ func (x *GroupCursors) String() string {
 func (*GroupCursors) ProtoMessage() {}
 
 func (x *GroupCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2971,7 +3173,7 @@ func (x *GroupCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCursors.ProtoReflect.Descriptor instead.
 func (*GroupCursors) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GroupCursors) GetGroup() uint32 {
@@ -3018,7 +3220,7 @@ type LaggingCursor struct {
 
 func (x *LaggingCursor) Reset() {
 	*x = LaggingCursor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3030,7 +3232,7 @@ func (x *LaggingCursor) String() string {
 func (*LaggingCursor) ProtoMessage() {}
 
 func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3043,7 +3245,7 @@ func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingCursor.ProtoReflect.Descriptor instead.
 func (*LaggingCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *LaggingCursor) GetLog() string {
@@ -3101,7 +3303,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3113,7 +3315,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3126,7 +3328,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Series) GetName() string {
@@ -3163,7 +3365,7 @@ type LeaderChange struct {
 
 func (x *LeaderChange) Reset() {
 	*x = LeaderChange{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3175,7 +3377,7 @@ func (x *LeaderChange) String() string {
 func (*LeaderChange) ProtoMessage() {}
 
 func (x *LeaderChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3188,7 +3390,7 @@ func (x *LeaderChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderChange.ProtoReflect.Descriptor instead.
 func (*LeaderChange) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *LeaderChange) GetAtMs() uint64 {
@@ -3252,7 +3454,7 @@ type LogActivity struct {
 
 func (x *LogActivity) Reset() {
 	*x = LogActivity{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3264,7 +3466,7 @@ func (x *LogActivity) String() string {
 func (*LogActivity) ProtoMessage() {}
 
 func (x *LogActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3277,7 +3479,7 @@ func (x *LogActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogActivity.ProtoReflect.Descriptor instead.
 func (*LogActivity) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LogActivity) GetLog() *quoratev1.LogInfo {
@@ -3308,7 +3510,7 @@ type OpenPort struct {
 
 func (x *OpenPort) Reset() {
 	*x = OpenPort{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3320,7 +3522,7 @@ func (x *OpenPort) String() string {
 func (*OpenPort) ProtoMessage() {}
 
 func (x *OpenPort) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3333,7 +3535,7 @@ func (x *OpenPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
 func (*OpenPort) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *OpenPort) GetPort() string {
@@ -3372,7 +3574,7 @@ type ForwardStatus struct {
 
 func (x *ForwardStatus) Reset() {
 	*x = ForwardStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3384,7 +3586,7 @@ func (x *ForwardStatus) String() string {
 func (*ForwardStatus) ProtoMessage() {}
 
 func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3397,7 +3599,7 @@ func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardStatus.ProtoReflect.Descriptor instead.
 func (*ForwardStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *ForwardStatus) GetInFlight() uint64 {
@@ -3434,7 +3636,7 @@ type ReadCount struct {
 
 func (x *ReadCount) Reset() {
 	*x = ReadCount{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3446,7 +3648,7 @@ func (x *ReadCount) String() string {
 func (*ReadCount) ProtoMessage() {}
 
 func (x *ReadCount) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3459,7 +3661,7 @@ func (x *ReadCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCount.ProtoReflect.Descriptor instead.
 func (*ReadCount) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *ReadCount) GetLevel() string {
@@ -3532,7 +3734,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +3746,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +3759,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GroupStatus) GetGroup() uint32 {
@@ -3729,7 +3931,7 @@ type HeldBackBy struct {
 
 func (x *HeldBackBy) Reset() {
 	*x = HeldBackBy{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3741,7 +3943,7 @@ func (x *HeldBackBy) String() string {
 func (*HeldBackBy) ProtoMessage() {}
 
 func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3754,7 +3956,7 @@ func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBackBy.ProtoReflect.Descriptor instead.
 func (*HeldBackBy) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *HeldBackBy) GetNodeId() uint64 {
@@ -3802,7 +4004,7 @@ type Members struct {
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3814,7 +4016,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3827,7 +4029,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Members) GetLogIndex() uint64 {
@@ -3876,7 +4078,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3888,7 +4090,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3901,7 +4103,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -3961,7 +4163,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3973,7 +4175,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3986,7 +4188,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *JoinRequest) GetSecret() []byte {
@@ -4039,7 +4241,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4051,7 +4253,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4064,7 +4266,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -4153,7 +4355,7 @@ type JoinByNameRequest struct {
 
 func (x *JoinByNameRequest) Reset() {
 	*x = JoinByNameRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4165,7 +4367,7 @@ func (x *JoinByNameRequest) String() string {
 func (*JoinByNameRequest) ProtoMessage() {}
 
 func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4178,7 +4380,7 @@ func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameRequest.ProtoReflect.Descriptor instead.
 func (*JoinByNameRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *JoinByNameRequest) GetName() string {
@@ -4257,7 +4459,7 @@ type JoinByNameResponse struct {
 
 func (x *JoinByNameResponse) Reset() {
 	*x = JoinByNameResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4269,7 +4471,7 @@ func (x *JoinByNameResponse) String() string {
 func (*JoinByNameResponse) ProtoMessage() {}
 
 func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4282,7 +4484,7 @@ func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameResponse.ProtoReflect.Descriptor instead.
 func (*JoinByNameResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *JoinByNameResponse) GetAnswer() isJoinByNameResponse_Answer {
@@ -4340,7 +4542,7 @@ type WaitingNode struct {
 
 func (x *WaitingNode) Reset() {
 	*x = WaitingNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4352,7 +4554,7 @@ func (x *WaitingNode) String() string {
 func (*WaitingNode) ProtoMessage() {}
 
 func (x *WaitingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4365,7 +4567,7 @@ func (x *WaitingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingNode.ProtoReflect.Descriptor instead.
 func (*WaitingNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *WaitingNode) GetName() string {
@@ -4415,7 +4617,7 @@ type NodePlace struct {
 
 func (x *NodePlace) Reset() {
 	*x = NodePlace{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4427,7 +4629,7 @@ func (x *NodePlace) String() string {
 func (*NodePlace) ProtoMessage() {}
 
 func (x *NodePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4440,7 +4642,7 @@ func (x *NodePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodePlace.ProtoReflect.Descriptor instead.
 func (*NodePlace) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *NodePlace) GetClusterId() []byte {
@@ -4506,7 +4708,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4518,7 +4720,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4531,7 +4733,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainRequest) GetForMs() uint64 {
@@ -4565,7 +4767,7 @@ type DrainMemberRequest struct {
 
 func (x *DrainMemberRequest) Reset() {
 	*x = DrainMemberRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4577,7 +4779,7 @@ func (x *DrainMemberRequest) String() string {
 func (*DrainMemberRequest) ProtoMessage() {}
 
 func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4590,7 +4792,7 @@ func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberRequest.ProtoReflect.Descriptor instead.
 func (*DrainMemberRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *DrainMemberRequest) GetNodeId() uint64 {
@@ -4617,7 +4819,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4629,7 +4831,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4642,7 +4844,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -4667,7 +4869,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4679,7 +4881,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4692,7 +4894,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -4733,7 +4935,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4745,7 +4947,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4758,7 +4960,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -4777,7 +4979,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4789,7 +4991,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4802,7 +5004,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -4822,7 +5024,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4834,7 +5036,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4847,7 +5049,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -4872,7 +5074,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4884,7 +5086,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4897,7 +5099,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -4943,7 +5145,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4955,7 +5157,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4968,7 +5170,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -5014,7 +5216,7 @@ type SetMemberGoalsRequest struct {
 
 func (x *SetMemberGoalsRequest) Reset() {
 	*x = SetMemberGoalsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5026,7 +5228,7 @@ func (x *SetMemberGoalsRequest) String() string {
 func (*SetMemberGoalsRequest) ProtoMessage() {}
 
 func (x *SetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5039,7 +5241,7 @@ func (x *SetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberGoalsRequest.ProtoReflect.Descriptor instead.
 func (*SetMemberGoalsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *SetMemberGoalsRequest) GetAdd() *NewMember {
@@ -5079,7 +5281,7 @@ type NewMember struct {
 
 func (x *NewMember) Reset() {
 	*x = NewMember{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5091,7 +5293,7 @@ func (x *NewMember) String() string {
 func (*NewMember) ProtoMessage() {}
 
 func (x *NewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5104,7 +5306,7 @@ func (x *NewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMember.ProtoReflect.Descriptor instead.
 func (*NewMember) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *NewMember) GetNodeId() uint64 {
@@ -5150,7 +5352,7 @@ type GetMemberGoalsRequest struct {
 
 func (x *GetMemberGoalsRequest) Reset() {
 	*x = GetMemberGoalsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5162,7 +5364,7 @@ func (x *GetMemberGoalsRequest) String() string {
 func (*GetMemberGoalsRequest) ProtoMessage() {}
 
 func (x *GetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5175,7 +5377,7 @@ func (x *GetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMemberGoalsRequest.ProtoReflect.Descriptor instead.
 func (*GetMemberGoalsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 type GetMemberGoalsResponse struct {
@@ -5192,7 +5394,7 @@ type GetMemberGoalsResponse struct {
 
 func (x *GetMemberGoalsResponse) Reset() {
 	*x = GetMemberGoalsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5204,7 +5406,7 @@ func (x *GetMemberGoalsResponse) String() string {
 func (*GetMemberGoalsResponse) ProtoMessage() {}
 
 func (x *GetMemberGoalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5217,7 +5419,7 @@ func (x *GetMemberGoalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMemberGoalsResponse.ProtoReflect.Descriptor instead.
 func (*GetMemberGoalsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *GetMemberGoalsResponse) GetGoals() []*MemberGoal {
@@ -5255,7 +5457,7 @@ type MemberGoal struct {
 
 func (x *MemberGoal) Reset() {
 	*x = MemberGoal{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5267,7 +5469,7 @@ func (x *MemberGoal) String() string {
 func (*MemberGoal) ProtoMessage() {}
 
 func (x *MemberGoal) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5280,7 +5482,7 @@ func (x *MemberGoal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberGoal.ProtoReflect.Descriptor instead.
 func (*MemberGoal) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *MemberGoal) GetNodeId() uint64 {
@@ -5321,7 +5523,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5333,7 +5535,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5346,7 +5548,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -5368,7 +5570,7 @@ type AcceptTimeRequest struct {
 
 func (x *AcceptTimeRequest) Reset() {
 	*x = AcceptTimeRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5380,7 +5582,7 @@ func (x *AcceptTimeRequest) String() string {
 func (*AcceptTimeRequest) ProtoMessage() {}
 
 func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5393,7 +5595,7 @@ func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeRequest.ProtoReflect.Descriptor instead.
 func (*AcceptTimeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *AcceptTimeRequest) GetGroup() uint32 {
@@ -5424,7 +5626,7 @@ type AcceptTimeResponse struct {
 
 func (x *AcceptTimeResponse) Reset() {
 	*x = AcceptTimeResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5436,7 +5638,7 @@ func (x *AcceptTimeResponse) String() string {
 func (*AcceptTimeResponse) ProtoMessage() {}
 
 func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5449,7 +5651,7 @@ func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeResponse.ProtoReflect.Descriptor instead.
 func (*AcceptTimeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *AcceptTimeResponse) GetAgreedMs() uint64 {
@@ -5492,7 +5694,7 @@ type GiveUpRecordsRequest struct {
 
 func (x *GiveUpRecordsRequest) Reset() {
 	*x = GiveUpRecordsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5504,7 +5706,7 @@ func (x *GiveUpRecordsRequest) String() string {
 func (*GiveUpRecordsRequest) ProtoMessage() {}
 
 func (x *GiveUpRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5517,7 +5719,7 @@ func (x *GiveUpRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GiveUpRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *GiveUpRecordsRequest) GetLog() string {
@@ -5572,7 +5774,7 @@ type GiveUpRecordsResponse struct {
 
 func (x *GiveUpRecordsResponse) Reset() {
 	*x = GiveUpRecordsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5584,7 +5786,7 @@ func (x *GiveUpRecordsResponse) String() string {
 func (*GiveUpRecordsResponse) ProtoMessage() {}
 
 func (x *GiveUpRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5597,7 +5799,7 @@ func (x *GiveUpRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GiveUpRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *GiveUpRecordsResponse) GetNextOffset() uint64 {
@@ -5616,7 +5818,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5628,7 +5830,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5641,7 +5843,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -5661,7 +5863,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5673,7 +5875,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5686,7 +5888,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -5707,7 +5909,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5719,7 +5921,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5732,7 +5934,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -5762,7 +5964,7 @@ type ScrubStatus struct {
 
 func (x *ScrubStatus) Reset() {
 	*x = ScrubStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +5976,7 @@ func (x *ScrubStatus) String() string {
 func (*ScrubStatus) ProtoMessage() {}
 
 func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +5989,7 @@ func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
 func (*ScrubStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *ScrubStatus) GetLastPassMs() uint64 {
@@ -5821,7 +6023,7 @@ type DamageReport struct {
 
 func (x *DamageReport) Reset() {
 	*x = DamageReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5833,7 +6035,7 @@ func (x *DamageReport) String() string {
 func (*DamageReport) ProtoMessage() {}
 
 func (x *DamageReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5846,7 +6048,7 @@ func (x *DamageReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
 func (*DamageReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *DamageReport) GetFoundMs() uint64 {
@@ -5904,7 +6106,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5916,7 +6118,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5929,7 +6131,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -5992,7 +6194,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6004,7 +6206,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6017,7 +6219,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -6044,7 +6246,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6056,7 +6258,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6069,7 +6271,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -6088,7 +6290,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6100,7 +6302,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6113,7 +6315,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -6133,7 +6335,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6145,7 +6347,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6158,7 +6360,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -6177,7 +6379,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6189,7 +6391,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6202,7 +6404,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -6223,7 +6425,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6235,7 +6437,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6248,7 +6450,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -6276,7 +6478,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6490,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6503,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -6334,7 +6536,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6346,7 +6548,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6359,7 +6561,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -6403,7 +6605,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6415,7 +6617,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6428,7 +6630,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *LogDigest) GetName() string {
@@ -6480,7 +6682,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6492,7 +6694,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6505,7 +6707,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -6552,7 +6754,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6564,7 +6766,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6577,7 +6779,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -6603,7 +6805,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6615,7 +6817,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6628,7 +6830,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -6678,7 +6880,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6690,7 +6892,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6703,7 +6905,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -6734,7 +6936,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6746,7 +6948,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6759,7 +6961,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -6799,7 +7001,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6811,7 +7013,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6824,7 +7026,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -6889,7 +7091,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6901,7 +7103,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6914,7 +7116,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -6939,7 +7141,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6951,7 +7153,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6964,7 +7166,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -6990,7 +7192,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7204,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7217,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -7079,7 +7281,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7091,7 +7293,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7104,7 +7306,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -7140,7 +7342,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7152,7 +7354,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7165,7 +7367,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -7201,7 +7403,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7213,7 +7415,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7226,7 +7428,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -7267,7 +7469,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7279,7 +7481,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7292,7 +7494,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -7338,7 +7540,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7350,7 +7552,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7363,7 +7565,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 type GetPlacementResponse struct {
@@ -7385,7 +7587,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7397,7 +7599,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7410,7 +7612,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -7467,7 +7669,7 @@ type AbandonedMove struct {
 
 func (x *AbandonedMove) Reset() {
 	*x = AbandonedMove{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7479,7 +7681,7 @@ func (x *AbandonedMove) String() string {
 func (*AbandonedMove) ProtoMessage() {}
 
 func (x *AbandonedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7492,7 +7694,7 @@ func (x *AbandonedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonedMove.ProtoReflect.Descriptor instead.
 func (*AbandonedMove) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *AbandonedMove) GetGroup() uint32 {
@@ -7530,7 +7732,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7542,7 +7744,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7555,7 +7757,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -7607,7 +7809,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7619,7 +7821,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7632,7 +7834,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -7679,7 +7881,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7691,7 +7893,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7704,7 +7906,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -7765,7 +7967,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7777,7 +7979,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7790,7 +7992,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -7893,7 +8095,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7905,7 +8107,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7918,7 +8120,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -7953,7 +8155,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8167,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8180,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -8004,7 +8206,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8016,7 +8218,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8029,7 +8231,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -8050,7 +8252,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8062,7 +8264,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8075,7 +8277,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RestoreGroupRequest) GetGroup() uint32 {
@@ -8104,7 +8306,7 @@ type RestoreDecision struct {
 
 func (x *RestoreDecision) Reset() {
 	*x = RestoreDecision{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8116,7 +8318,7 @@ func (x *RestoreDecision) String() string {
 func (*RestoreDecision) ProtoMessage() {}
 
 func (x *RestoreDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8129,7 +8331,7 @@ func (x *RestoreDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreDecision.ProtoReflect.Descriptor instead.
 func (*RestoreDecision) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RestoreDecision) GetPreviousGeneration() uint64 {
@@ -8164,7 +8366,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8176,7 +8378,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8189,7 +8391,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *RestoreGroupResponse) GetHasMajority() bool {
@@ -8244,7 +8446,7 @@ type Survivor struct {
 
 func (x *Survivor) Reset() {
 	*x = Survivor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8256,7 +8458,7 @@ func (x *Survivor) String() string {
 func (*Survivor) ProtoMessage() {}
 
 func (x *Survivor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8269,7 +8471,7 @@ func (x *Survivor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Survivor.ProtoReflect.Descriptor instead.
 func (*Survivor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{109}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Survivor) GetNodeId() uint64 {
@@ -8332,7 +8534,7 @@ type GroupRestore struct {
 
 func (x *GroupRestore) Reset() {
 	*x = GroupRestore{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8344,7 +8546,7 @@ func (x *GroupRestore) String() string {
 func (*GroupRestore) ProtoMessage() {}
 
 func (x *GroupRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8357,7 +8559,7 @@ func (x *GroupRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRestore.ProtoReflect.Descriptor instead.
 func (*GroupRestore) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{110}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *GroupRestore) GetGroup() uint32 {
@@ -8413,7 +8615,16 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05Token\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x1d\n" +
 	"\n" +
-	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"\xaf\x03\n" +
+	"expires_ms\x18\x02 \x01(\x04R\texpiresMs\"K\n" +
+	"\x05Login\x12\x16\n" +
+	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x14\n" +
+	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x14\n" +
+	"\x05value\x18\x03 \x01(\tR\x05value\"b\n" +
+	"\x06Issuer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
+	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1a\n" +
+	"\baudience\x18\x03 \x01(\tR\baudience\x12\x16\n" +
+	"\x06claims\x18\x04 \x03(\tR\x06claims\"\xe0\x03\n" +
 	"\tPrincipal\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x05rules\x18\x02 \x03(\v2\x16.quorate.admin.v1.RuleR\x05rules\x12/\n" +
@@ -8423,7 +8634,9 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\fstored_bytes\x18\x06 \x01(\x04H\x02R\vstoredBytes\x88\x01\x01\x12(\n" +
 	"\x10stored_bytes_now\x18\a \x01(\x04R\x0estoredBytesNow\x121\n" +
 	"\x14revoked_certificates\x18\b \x03(\tR\x13revokedCertificates\x12\x1d\n" +
-	"\asponsor\x18\t \x01(\tH\x03R\asponsor\x88\x01\x01B\x10\n" +
+	"\asponsor\x18\t \x01(\tH\x03R\asponsor\x88\x01\x01\x12/\n" +
+	"\x06logins\x18\n" +
+	" \x03(\v2\x17.quorate.admin.v1.LoginR\x06loginsB\x10\n" +
 	"\x0e_appends_per_sB\x0e\n" +
 	"\f_bytes_per_sB\x0f\n" +
 	"\r_stored_bytesB\n" +
@@ -8433,7 +8646,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\tR\x02id\"&\n" +
 	"\x10GetAccessRequest\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"\xf1\x01\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\xca\x02\n" +
 	"\x11GetAccessResponse\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
 	"\benforced\x18\x02 \x01(\bR\benforced\x12;\n" +
@@ -8442,7 +8655,9 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"principals\x12\x16\n" +
 	"\x06caller\x18\x04 \x01(\tR\x06caller\x12&\n" +
 	"\x0eadministrators\x18\x05 \x03(\tR\x0eadministrators\x12'\n" +
-	"\x0fallows_sponsors\x18\x06 \x01(\bR\x0eallowsSponsors\"\x89\x03\n" +
+	"\x0fallows_sponsors\x18\x06 \x01(\bR\x0eallowsSponsors\x12#\n" +
+	"\rallows_logins\x18\a \x01(\bR\fallowsLogins\x122\n" +
+	"\aissuers\x18\b \x03(\v2\x18.quorate.admin.v1.IssuerR\aissuers\"\x89\x03\n" +
 	"\x13ChangeAccessRequest\x12-\n" +
 	"\x03set\x18\x01 \x03(\v2\x1b.quorate.admin.v1.PrincipalR\x03set\x12\x16\n" +
 	"\x06remove\x18\x02 \x03(\tR\x06remove\x120\n" +
@@ -8470,7 +8685,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.quorate.admin.v1.RuleR\x04rule\"\x0f\n" +
-	"\rWhoAmIRequest\"\xca\x02\n" +
+	"\rWhoAmIRequest\"\xe6\x03\n" +
 	"\x0eWhoAmIResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
@@ -8479,7 +8694,13 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05links\x18\x04 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\x05links\x123\n" +
 	"\x05rules\x18\x05 \x01(\v2\x1d.quorate.admin.v1.CallerRulesR\x05rules\x126\n" +
 	"\x06quotas\x18\x06 \x01(\v2\x1e.quorate.admin.v1.CallerQuotasR\x06quotas\x12>\n" +
-	"\texclusive\x18\a \x01(\v2 .quorate.admin.v1.ExclusiveNamesR\texclusive\"\xd6\x01\n" +
+	"\texclusive\x18\a \x01(\v2 .quorate.admin.v1.ExclusiveNamesR\texclusive\x12'\n" +
+	"\rexpires_in_ms\x18\b \x01(\x04H\x00R\vexpiresInMs\x88\x01\x01\x12-\n" +
+	"\x05login\x18\t \x01(\v2\x17.quorate.admin.v1.LoginR\x05login\x12\x18\n" +
+	"\asubject\x18\n" +
+	" \x01(\tR\asubject\x12\x16\n" +
+	"\x06voters\x18\v \x01(\rR\x06votersB\x10\n" +
+	"\x0e_expires_in_ms\"\xd6\x01\n" +
 	"\fCallerQuotas\x12'\n" +
 	"\rappends_per_s\x18\x01 \x01(\x04H\x00R\vappendsPerS\x88\x01\x01\x12#\n" +
 	"\vbytes_per_s\x18\x02 \x01(\x04H\x01R\tbytesPerS\x88\x01\x01\x12&\n" +
@@ -9154,7 +9375,7 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 113)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(ServiceKind)(0),                // 0: quorate.admin.v1.ServiceKind
 	(LinkNotice)(0),                 // 1: quorate.admin.v1.LinkNotice
@@ -9165,267 +9386,272 @@ var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(MemberGoal_Kind)(0),            // 6: quorate.admin.v1.MemberGoal.Kind
 	(*Rule)(nil),                    // 7: quorate.admin.v1.Rule
 	(*Token)(nil),                   // 8: quorate.admin.v1.Token
-	(*Principal)(nil),               // 9: quorate.admin.v1.Principal
-	(*CertificateRevocation)(nil),   // 10: quorate.admin.v1.CertificateRevocation
-	(*GetAccessRequest)(nil),        // 11: quorate.admin.v1.GetAccessRequest
-	(*GetAccessResponse)(nil),       // 12: quorate.admin.v1.GetAccessResponse
-	(*ChangeAccessRequest)(nil),     // 13: quorate.admin.v1.ChangeAccessRequest
-	(*AccessOrigin)(nil),            // 14: quorate.admin.v1.AccessOrigin
-	(*ChangeAccessResponse)(nil),    // 15: quorate.admin.v1.ChangeAccessResponse
-	(*ExplainAccessRequest)(nil),    // 16: quorate.admin.v1.ExplainAccessRequest
-	(*ExplainAccessResponse)(nil),   // 17: quorate.admin.v1.ExplainAccessResponse
-	(*WhoAmIRequest)(nil),           // 18: quorate.admin.v1.WhoAmIRequest
-	(*WhoAmIResponse)(nil),          // 19: quorate.admin.v1.WhoAmIResponse
-	(*CallerQuotas)(nil),            // 20: quorate.admin.v1.CallerQuotas
-	(*ExclusiveNames)(nil),          // 21: quorate.admin.v1.ExclusiveNames
-	(*CallerRules)(nil),             // 22: quorate.admin.v1.CallerRules
-	(*StatusRequest)(nil),           // 23: quorate.admin.v1.StatusRequest
-	(*StatusResponse)(nil),          // 24: quorate.admin.v1.StatusResponse
-	(*ServiceReport)(nil),           // 25: quorate.admin.v1.ServiceReport
-	(*ReportServiceRequest)(nil),    // 26: quorate.admin.v1.ReportServiceRequest
-	(*ReportServiceResponse)(nil),   // 27: quorate.admin.v1.ReportServiceResponse
-	(*ServiceStatus)(nil),           // 28: quorate.admin.v1.ServiceStatus
-	(*LinkStatus)(nil),              // 29: quorate.admin.v1.LinkStatus
-	(*LinkContact)(nil),             // 30: quorate.admin.v1.LinkContact
-	(*RunnerStatus)(nil),            // 31: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 32: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 33: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 34: quorate.admin.v1.RecentResponse
-	(*TopicShare)(nil),              // 35: quorate.admin.v1.TopicShare
-	(*ConsumerShare)(nil),           // 36: quorate.admin.v1.ConsumerShare
-	(*KafkaGateway)(nil),            // 37: quorate.admin.v1.KafkaGateway
-	(*GroupCursors)(nil),            // 38: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 39: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 40: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 41: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 42: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 43: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 44: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 45: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 46: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 47: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 48: quorate.admin.v1.Members
-	(*Member)(nil),                  // 49: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 50: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 51: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 52: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 53: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 54: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 55: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 56: quorate.admin.v1.DrainRequest
-	(*DrainMemberRequest)(nil),      // 57: quorate.admin.v1.DrainMemberRequest
-	(*DrainResponse)(nil),           // 58: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 59: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 60: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 61: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 62: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 63: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 64: quorate.admin.v1.ChangeMembersRequest
-	(*SetMemberGoalsRequest)(nil),   // 65: quorate.admin.v1.SetMemberGoalsRequest
-	(*NewMember)(nil),               // 66: quorate.admin.v1.NewMember
-	(*GetMemberGoalsRequest)(nil),   // 67: quorate.admin.v1.GetMemberGoalsRequest
-	(*GetMemberGoalsResponse)(nil),  // 68: quorate.admin.v1.GetMemberGoalsResponse
-	(*MemberGoal)(nil),              // 69: quorate.admin.v1.MemberGoal
-	(*MembersResponse)(nil),         // 70: quorate.admin.v1.MembersResponse
-	(*AcceptTimeRequest)(nil),       // 71: quorate.admin.v1.AcceptTimeRequest
-	(*AcceptTimeResponse)(nil),      // 72: quorate.admin.v1.AcceptTimeResponse
-	(*GiveUpRecordsRequest)(nil),    // 73: quorate.admin.v1.GiveUpRecordsRequest
-	(*GiveUpRecordsResponse)(nil),   // 74: quorate.admin.v1.GiveUpRecordsResponse
-	(*RaiseLevelRequest)(nil),       // 75: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 76: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 77: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 78: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 79: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 80: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 81: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 82: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 83: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 84: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 85: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 86: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 87: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 88: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 89: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 90: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 91: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 92: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 93: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 94: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 95: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 96: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 97: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 98: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 99: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 100: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 101: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 102: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 103: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 104: quorate.admin.v1.GetPlacementResponse
-	(*AbandonedMove)(nil),           // 105: quorate.admin.v1.AbandonedMove
-	(*NodeLoad)(nil),                // 106: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 107: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 108: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 109: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 110: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 111: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 112: quorate.admin.v1.ChangePlacementResponse
-	(*RestoreGroupRequest)(nil),     // 113: quorate.admin.v1.RestoreGroupRequest
-	(*RestoreDecision)(nil),         // 114: quorate.admin.v1.RestoreDecision
-	(*RestoreGroupResponse)(nil),    // 115: quorate.admin.v1.RestoreGroupResponse
-	(*Survivor)(nil),                // 116: quorate.admin.v1.Survivor
-	(*GroupRestore)(nil),            // 117: quorate.admin.v1.GroupRestore
-	(*quoratev1.LogInfo)(nil),       // 118: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 119: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 120: quorate.v1.LeaderHint
+	(*Login)(nil),                   // 9: quorate.admin.v1.Login
+	(*Issuer)(nil),                  // 10: quorate.admin.v1.Issuer
+	(*Principal)(nil),               // 11: quorate.admin.v1.Principal
+	(*CertificateRevocation)(nil),   // 12: quorate.admin.v1.CertificateRevocation
+	(*GetAccessRequest)(nil),        // 13: quorate.admin.v1.GetAccessRequest
+	(*GetAccessResponse)(nil),       // 14: quorate.admin.v1.GetAccessResponse
+	(*ChangeAccessRequest)(nil),     // 15: quorate.admin.v1.ChangeAccessRequest
+	(*AccessOrigin)(nil),            // 16: quorate.admin.v1.AccessOrigin
+	(*ChangeAccessResponse)(nil),    // 17: quorate.admin.v1.ChangeAccessResponse
+	(*ExplainAccessRequest)(nil),    // 18: quorate.admin.v1.ExplainAccessRequest
+	(*ExplainAccessResponse)(nil),   // 19: quorate.admin.v1.ExplainAccessResponse
+	(*WhoAmIRequest)(nil),           // 20: quorate.admin.v1.WhoAmIRequest
+	(*WhoAmIResponse)(nil),          // 21: quorate.admin.v1.WhoAmIResponse
+	(*CallerQuotas)(nil),            // 22: quorate.admin.v1.CallerQuotas
+	(*ExclusiveNames)(nil),          // 23: quorate.admin.v1.ExclusiveNames
+	(*CallerRules)(nil),             // 24: quorate.admin.v1.CallerRules
+	(*StatusRequest)(nil),           // 25: quorate.admin.v1.StatusRequest
+	(*StatusResponse)(nil),          // 26: quorate.admin.v1.StatusResponse
+	(*ServiceReport)(nil),           // 27: quorate.admin.v1.ServiceReport
+	(*ReportServiceRequest)(nil),    // 28: quorate.admin.v1.ReportServiceRequest
+	(*ReportServiceResponse)(nil),   // 29: quorate.admin.v1.ReportServiceResponse
+	(*ServiceStatus)(nil),           // 30: quorate.admin.v1.ServiceStatus
+	(*LinkStatus)(nil),              // 31: quorate.admin.v1.LinkStatus
+	(*LinkContact)(nil),             // 32: quorate.admin.v1.LinkContact
+	(*RunnerStatus)(nil),            // 33: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 34: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 35: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 36: quorate.admin.v1.RecentResponse
+	(*TopicShare)(nil),              // 37: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 38: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 39: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 40: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 41: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 42: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 43: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 44: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 45: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 46: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 47: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 48: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 49: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 50: quorate.admin.v1.Members
+	(*Member)(nil),                  // 51: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 52: quorate.admin.v1.JoinRequest
+	(*JoinResponse)(nil),            // 53: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 54: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 55: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 56: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 57: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 58: quorate.admin.v1.DrainRequest
+	(*DrainMemberRequest)(nil),      // 59: quorate.admin.v1.DrainMemberRequest
+	(*DrainResponse)(nil),           // 60: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 61: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 62: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 63: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 64: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 65: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 66: quorate.admin.v1.ChangeMembersRequest
+	(*SetMemberGoalsRequest)(nil),   // 67: quorate.admin.v1.SetMemberGoalsRequest
+	(*NewMember)(nil),               // 68: quorate.admin.v1.NewMember
+	(*GetMemberGoalsRequest)(nil),   // 69: quorate.admin.v1.GetMemberGoalsRequest
+	(*GetMemberGoalsResponse)(nil),  // 70: quorate.admin.v1.GetMemberGoalsResponse
+	(*MemberGoal)(nil),              // 71: quorate.admin.v1.MemberGoal
+	(*MembersResponse)(nil),         // 72: quorate.admin.v1.MembersResponse
+	(*AcceptTimeRequest)(nil),       // 73: quorate.admin.v1.AcceptTimeRequest
+	(*AcceptTimeResponse)(nil),      // 74: quorate.admin.v1.AcceptTimeResponse
+	(*GiveUpRecordsRequest)(nil),    // 75: quorate.admin.v1.GiveUpRecordsRequest
+	(*GiveUpRecordsResponse)(nil),   // 76: quorate.admin.v1.GiveUpRecordsResponse
+	(*RaiseLevelRequest)(nil),       // 77: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 78: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 79: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 80: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 81: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 82: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 83: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 84: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 85: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 86: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 87: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 88: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 89: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 90: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 91: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 92: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 93: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 94: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 95: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 96: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 97: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 98: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 99: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 100: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 101: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 102: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 103: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 104: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 105: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 106: quorate.admin.v1.GetPlacementResponse
+	(*AbandonedMove)(nil),           // 107: quorate.admin.v1.AbandonedMove
+	(*NodeLoad)(nil),                // 108: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 109: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 110: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 111: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 112: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 113: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 114: quorate.admin.v1.ChangePlacementResponse
+	(*RestoreGroupRequest)(nil),     // 115: quorate.admin.v1.RestoreGroupRequest
+	(*RestoreDecision)(nil),         // 116: quorate.admin.v1.RestoreDecision
+	(*RestoreGroupResponse)(nil),    // 117: quorate.admin.v1.RestoreGroupResponse
+	(*Survivor)(nil),                // 118: quorate.admin.v1.Survivor
+	(*GroupRestore)(nil),            // 119: quorate.admin.v1.GroupRestore
+	(*quoratev1.LogInfo)(nil),       // 120: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 121: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 122: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	7,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
 	8,   // 1: quorate.admin.v1.Principal.tokens:type_name -> quorate.admin.v1.Token
-	9,   // 2: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
-	9,   // 3: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
-	14,  // 4: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
-	10,  // 5: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
-	7,   // 6: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	29,  // 7: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	22,  // 8: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
-	20,  // 9: quorate.admin.v1.WhoAmIResponse.quotas:type_name -> quorate.admin.v1.CallerQuotas
-	21,  // 10: quorate.admin.v1.WhoAmIResponse.exclusive:type_name -> quorate.admin.v1.ExclusiveNames
-	7,   // 11: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
-	46,  // 12: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	80,  // 13: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	44,  // 14: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	45,  // 15: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	43,  // 16: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	32,  // 17: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	29,  // 18: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	98,  // 19: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	78,  // 20: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
-	28,  // 21: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
-	0,   // 22: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
-	25,  // 23: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
-	25,  // 24: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
-	2,   // 25: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	31,  // 26: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	30,  // 27: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
-	1,   // 28: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
-	3,   // 29: quorate.admin.v1.RunnerStatus.cause:type_name -> quorate.admin.v1.RunnerCause
-	40,  // 30: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	41,  // 31: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	42,  // 32: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	38,  // 33: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	35,  // 34: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
-	37,  // 35: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
-	36,  // 36: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
-	39,  // 37: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	118, // 38: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	119, // 39: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	120, // 40: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	77,  // 41: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	48,  // 42: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	47,  // 43: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	49,  // 44: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	49,  // 45: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	54,  // 46: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	55,  // 47: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	49,  // 48: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	56,  // 49: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
-	66,  // 50: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
-	69,  // 51: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
-	48,  // 52: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
-	6,   // 53: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
-	48,  // 54: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	79,  // 55: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	120, // 56: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	89,  // 57: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	92,  // 58: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	95,  // 59: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	99,  // 60: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	100, // 61: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	117, // 62: quorate.admin.v1.PlacementMap.restores:type_name -> quorate.admin.v1.GroupRestore
-	4,   // 63: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	101, // 64: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	102, // 65: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	5,   // 66: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	98,  // 67: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	106, // 68: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	107, // 69: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	108, // 70: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	105, // 71: quorate.admin.v1.GetPlacementResponse.abandoned:type_name -> quorate.admin.v1.AbandonedMove
-	102, // 72: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	110, // 73: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	111, // 74: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	4,   // 75: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	98,  // 76: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	114, // 77: quorate.admin.v1.RestoreGroupRequest.decision:type_name -> quorate.admin.v1.RestoreDecision
-	116, // 78: quorate.admin.v1.RestoreGroupResponse.survivor:type_name -> quorate.admin.v1.Survivor
-	117, // 79: quorate.admin.v1.RestoreGroupResponse.restore:type_name -> quorate.admin.v1.GroupRestore
-	23,  // 80: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	33,  // 81: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	81,  // 82: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	56,  // 83: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	57,  // 84: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
-	59,  // 85: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	60,  // 86: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	62,  // 87: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	63,  // 88: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	64,  // 89: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	65,  // 90: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
-	67,  // 91: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
-	75,  // 92: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	71,  // 93: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
-	93,  // 94: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	96,  // 95: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	103, // 96: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	109, // 97: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	113, // 98: quorate.admin.v1.AdminService.RestoreGroup:input_type -> quorate.admin.v1.RestoreGroupRequest
-	73,  // 99: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
-	83,  // 100: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	85,  // 101: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	87,  // 102: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	11,  // 103: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	13,  // 104: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	16,  // 105: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	18,  // 106: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	26,  // 107: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
-	50,  // 108: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	90,  // 109: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	52,  // 110: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	24,  // 111: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	34,  // 112: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	82,  // 113: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	58,  // 114: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	58,  // 115: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
-	70,  // 116: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	61,  // 117: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	70,  // 118: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	70,  // 119: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	70,  // 120: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	70,  // 121: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
-	68,  // 122: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
-	76,  // 123: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	72,  // 124: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
-	94,  // 125: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	97,  // 126: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	104, // 127: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	112, // 128: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	115, // 129: quorate.admin.v1.AdminService.RestoreGroup:output_type -> quorate.admin.v1.RestoreGroupResponse
-	74,  // 130: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
-	84,  // 131: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	86,  // 132: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	88,  // 133: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	12,  // 134: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	15,  // 135: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	17,  // 136: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	19,  // 137: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	27,  // 138: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
-	51,  // 139: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	91,  // 140: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	53,  // 141: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	111, // [111:142] is the sub-list for method output_type
-	80,  // [80:111] is the sub-list for method input_type
-	80,  // [80:80] is the sub-list for extension type_name
-	80,  // [80:80] is the sub-list for extension extendee
-	0,   // [0:80] is the sub-list for field type_name
+	9,   // 2: quorate.admin.v1.Principal.logins:type_name -> quorate.admin.v1.Login
+	11,  // 3: quorate.admin.v1.GetAccessResponse.principals:type_name -> quorate.admin.v1.Principal
+	10,  // 4: quorate.admin.v1.GetAccessResponse.issuers:type_name -> quorate.admin.v1.Issuer
+	11,  // 5: quorate.admin.v1.ChangeAccessRequest.set:type_name -> quorate.admin.v1.Principal
+	16,  // 6: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
+	12,  // 7: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
+	7,   // 8: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
+	31,  // 9: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	24,  // 10: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
+	22,  // 11: quorate.admin.v1.WhoAmIResponse.quotas:type_name -> quorate.admin.v1.CallerQuotas
+	23,  // 12: quorate.admin.v1.WhoAmIResponse.exclusive:type_name -> quorate.admin.v1.ExclusiveNames
+	9,   // 13: quorate.admin.v1.WhoAmIResponse.login:type_name -> quorate.admin.v1.Login
+	7,   // 14: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
+	48,  // 15: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	82,  // 16: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	46,  // 17: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	47,  // 18: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	45,  // 19: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	34,  // 20: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	31,  // 21: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	100, // 22: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	80,  // 23: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	30,  // 24: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
+	0,   // 25: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
+	27,  // 26: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
+	27,  // 27: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
+	2,   // 28: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
+	33,  // 29: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	32,  // 30: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
+	1,   // 31: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
+	3,   // 32: quorate.admin.v1.RunnerStatus.cause:type_name -> quorate.admin.v1.RunnerCause
+	42,  // 33: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	43,  // 34: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	44,  // 35: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	40,  // 36: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	37,  // 37: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	39,  // 38: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	38,  // 39: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	41,  // 40: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	120, // 41: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	121, // 42: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	122, // 43: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	79,  // 44: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	50,  // 45: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	49,  // 46: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	51,  // 47: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	51,  // 48: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	56,  // 49: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	57,  // 50: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	51,  // 51: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	58,  // 52: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
+	68,  // 53: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
+	71,  // 54: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
+	50,  // 55: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
+	6,   // 56: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
+	50,  // 57: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	81,  // 58: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	122, // 59: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	91,  // 60: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	94,  // 61: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	97,  // 62: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	101, // 63: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	102, // 64: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	119, // 65: quorate.admin.v1.PlacementMap.restores:type_name -> quorate.admin.v1.GroupRestore
+	4,   // 66: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	103, // 67: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	104, // 68: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	5,   // 69: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	100, // 70: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	108, // 71: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	109, // 72: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	110, // 73: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	107, // 74: quorate.admin.v1.GetPlacementResponse.abandoned:type_name -> quorate.admin.v1.AbandonedMove
+	104, // 75: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	112, // 76: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	113, // 77: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	4,   // 78: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	100, // 79: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	116, // 80: quorate.admin.v1.RestoreGroupRequest.decision:type_name -> quorate.admin.v1.RestoreDecision
+	118, // 81: quorate.admin.v1.RestoreGroupResponse.survivor:type_name -> quorate.admin.v1.Survivor
+	119, // 82: quorate.admin.v1.RestoreGroupResponse.restore:type_name -> quorate.admin.v1.GroupRestore
+	25,  // 83: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	35,  // 84: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	83,  // 85: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	58,  // 86: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	59,  // 87: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
+	61,  // 88: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	62,  // 89: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	64,  // 90: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	65,  // 91: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	66,  // 92: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	67,  // 93: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
+	69,  // 94: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
+	77,  // 95: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	73,  // 96: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
+	95,  // 97: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	98,  // 98: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	105, // 99: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	111, // 100: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	115, // 101: quorate.admin.v1.AdminService.RestoreGroup:input_type -> quorate.admin.v1.RestoreGroupRequest
+	75,  // 102: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
+	85,  // 103: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	87,  // 104: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	89,  // 105: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	13,  // 106: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	15,  // 107: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	18,  // 108: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	20,  // 109: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	28,  // 110: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
+	52,  // 111: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	92,  // 112: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	54,  // 113: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	26,  // 114: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	36,  // 115: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	84,  // 116: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	60,  // 117: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	60,  // 118: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
+	72,  // 119: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	63,  // 120: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	72,  // 121: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	72,  // 122: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	72,  // 123: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	72,  // 124: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
+	70,  // 125: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
+	78,  // 126: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	74,  // 127: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
+	96,  // 128: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	99,  // 129: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	106, // 130: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	114, // 131: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	117, // 132: quorate.admin.v1.AdminService.RestoreGroup:output_type -> quorate.admin.v1.RestoreGroupResponse
+	76,  // 133: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
+	86,  // 134: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	88,  // 135: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	90,  // 136: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	14,  // 137: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	17,  // 138: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	19,  // 139: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	21,  // 140: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	29,  // 141: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
+	53,  // 142: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	93,  // 143: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	55,  // 144: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	114, // [114:145] is the sub-list for method output_type
+	83,  // [83:114] is the sub-list for method input_type
+	83,  // [83:83] is the sub-list for extension type_name
+	83,  // [83:83] is the sub-list for extension extendee
+	0,   // [0:83] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -9433,37 +9659,38 @@ func file_quorate_admin_v1_admin_proto_init() {
 	if File_quorate_admin_v1_admin_proto != nil {
 		return
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[2].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[6].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[13].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[17].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[22].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[23].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[4].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[8].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[28].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[32].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[27].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[34].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[39].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[46].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[36].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[41].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[48].OneofWrappers = []any{
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[52].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[57].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[64].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[54].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[59].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[66].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[71].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[72].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[99].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[102].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[68].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[73].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[74].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[101].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[104].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
 		(*ChangePlacementRequest_Duty)(nil),
 		(*ChangePlacementRequest_Cancel)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[110].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[112].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -9472,7 +9699,7 @@ func file_quorate_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   111,
+			NumMessages:   113,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

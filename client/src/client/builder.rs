@@ -17,7 +17,7 @@ use crate::{
     routing::Routing,
     security::{self, TokenSource},
     sites::{self, Site, Sorting},
-    transport::{Endpoint, GrpcTransport, Transport},
+    transport::{ConnectionPool, Endpoint, GrpcTransport, Sharing, Transport},
     waiting::{Listener, Waiting},
 };
 
@@ -53,6 +53,7 @@ pub struct ClientBuilder {
     on_waiting: Option<Listener>,
     on_notice: Option<notice::Listener>,
     security: security::Settings,
+    sharing: Option<Sharing>,
     pub(crate) other_sites: Vec<ClientBuilder>,
     pub(crate) site_options: sites::Options,
 }
@@ -75,6 +76,7 @@ impl Default for ClientBuilder {
             on_waiting: None,
             on_notice: None,
             security: security::Settings::default(),
+            sharing: None,
             other_sites: Vec::new(),
             site_options: sites::Options::default(),
         }
@@ -237,15 +239,16 @@ impl ClientBuilder {
         self
     }
 
-    /// Sends this token with each call; `quorate access token` issues one. It takes precedence over a certificate. It
-    /// is sent only to `https://` addresses and to this machine.
+    /// Sends this token with each call: one from `quorate access token`, or a JWT from an identity provider. It takes
+    /// precedence over a certificate. It is sent only to `https://` addresses and to this machine.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Self {
         self.security.token = Some(TokenSource::Value(token.into()));
         self
     }
 
-    /// Like [`Self::token`], but reads the token from a file. When the file changes, calls use the new token.
+    /// Like [`Self::token`], but reads the token from a file. When the file has a new token, calls use it within a
+    /// second, and open streams at the latest when the old one is refused.
     #[must_use]
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Self {
         self.security.token = Some(TokenSource::File(path.into()));
@@ -268,6 +271,23 @@ impl ClientBuilder {
         certificate: quorate_tls::presented::Presented,
     ) -> Self {
         self.security.acting_for_certificate = Some(certificate);
+        self
+    }
+
+    /// Calls `listener` when a node refuses the client's credentials, before the call reports that or is retried. This
+    /// is for programs that keep a session for somebody else's credentials. The listener must not block.
+    #[must_use]
+    pub fn on_not_authenticated(mut self, listener: impl Fn() + Send + Sync + 'static) -> Self {
+        self.security.on_refusal = Some(Arc::new(listener));
+        self
+    }
+
+    /// Shares connections with other clients of this pool that have the same `tenant` and the same certificate files.
+    /// Each call still has its own client's token. Clients on one connection can slow each other down, so give
+    /// unrelated callers different tenants.
+    #[must_use]
+    pub fn share_connections(mut self, pool: &ConnectionPool, tenant: impl Into<String>) -> Self {
+        self.sharing = Some(Sharing { pool: pool.clone(), tenant: tenant.into() });
         self
     }
 
@@ -301,6 +321,7 @@ impl ClientBuilder {
     pub(crate) fn moved_to(&self, site: &Self) -> Self {
         Self {
             security: site.security.or(&self.security),
+            sharing: self.sharing.clone(),
             connect_timeout: self.connect_timeout,
             zone: self.zone.clone(),
             share_reads: self.share_reads,
@@ -334,7 +355,9 @@ impl ClientBuilder {
         let security = self.security.open()?;
         endpoints.iter().try_for_each(|endpoint| security.check(endpoint))?;
         let configured = &endpoints[..self.endpoints.len()];
-        let grpc = GrpcTransport::for_cluster(self.connect_timeout, security, configured)
+        let open = self.sharing.as_ref().map(|sharing| sharing.join(self.security.tls_files()));
+        let open = open.unwrap_or_default();
+        let grpc = GrpcTransport::for_cluster(self.connect_timeout, security, open, configured)
             .pack_batches(self.pack_batches);
         if !self.remembered.is_empty() {
             grpc.remember(self.remembered_cluster.as_deref())?;

@@ -66,23 +66,29 @@ pub(super) struct Connection {
     lasting_streams: Arc<Semaphore>,
 }
 
-#[derive(Debug)]
-pub(super) struct Connections {
-    connect_timeout: Duration,
-    pub(super) security: Security,
+/// The connections of one client, or of those that [share](super::pool) them.
+#[derive(Debug, Default)]
+pub(crate) struct Open {
     /// Only grows, up to a few for each node.
-    open: Mutex<HashMap<(Endpoint, Purpose), Connection>>,
+    connections: Mutex<HashMap<(Endpoint, Purpose), Connection>>,
     /// The connections to a node share their progress, because they share the line.
     progress: Mutex<HashMap<Endpoint, Progress>>,
 }
 
+#[derive(Debug)]
+pub(super) struct Connections {
+    connect_timeout: Duration,
+    pub(super) security: Security,
+    open: Arc<Open>,
+}
+
 impl Connections {
-    pub(super) fn new(connect_timeout: Duration, security: Security) -> Self {
-        Self { connect_timeout, security, open: Mutex::default(), progress: Mutex::default() }
+    pub(super) fn new(connect_timeout: Duration, security: Security, open: Arc<Open>) -> Self {
+        Self { connect_timeout, security, open }
     }
 
     pub(super) fn progress(&self, to: &Endpoint) -> Progress {
-        let mut by_node = self.progress.lock().expect("nothing panics while holding it");
+        let mut by_node = self.open.progress.lock().expect("nothing panics while holding it");
         by_node.entry(to.clone()).or_default().clone()
     }
 
@@ -93,7 +99,8 @@ impl Connections {
     pub(super) fn for_purpose(&self, to: &Endpoint, purpose: Purpose) -> Result<Connection> {
         let key = (to.clone(), purpose);
         let windows = if purpose == Purpose::Exports { EXPORT_WINDOWS } else { 1 };
-        let mut connections = self.open.lock().expect("nothing panics while holding it");
+        let mut connections =
+            self.open.connections.lock().expect("nothing panics while holding it");
         if let Some(connection) = connections.get(&key) {
             return Ok(connection.clone());
         }

@@ -18,7 +18,7 @@ use tonic::{Request, Status, transport::Channel};
 use super::{
     Answers, Endpoint, Requests, Transport,
     channel::AuthorizedChannel,
-    connections::{Connections, Purpose, WATCH_CONNECTIONS},
+    connections::{Connections, Open, Purpose, WATCH_CONNECTIONS},
     guard::Guard,
     lane,
     packer::Packer,
@@ -71,16 +71,17 @@ impl GrpcTransport {
     /// cluster; one from [`build_transport`](crate::ClientBuilder::build_transport) stays in its own.
     #[must_use]
     pub fn new(connect_timeout: Duration) -> Self {
-        Self::for_cluster(connect_timeout, Security::default(), &[])
+        Self::for_cluster(connect_timeout, Security::default(), Arc::default(), &[])
     }
 
     /// A transport that stays in the cluster at the `configured` addresses.
     pub(crate) fn for_cluster(
         connect_timeout: Duration,
         security: Security,
+        open: Arc<Open>,
         configured: &[Endpoint],
     ) -> Self {
-        let connections = Arc::new(Connections::new(connect_timeout, security));
+        let connections = Arc::new(Connections::new(connect_timeout, security, open));
         let guard = Arc::new(Guard::new(connections.clone(), configured));
         Self {
             connections,
@@ -249,7 +250,8 @@ impl GrpcTransport {
         let answers = answers.map_err(|error| shown.check_refusal(error))?;
         // The messages of a read are large, except for the last one.
         let held_back = self.connections.for_calls(to)?.held_back;
-        Ok(receive::queued(to, named(to, false, answers), Some(held_back)))
+        let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
+        Ok(receive::queued(to, answers, Some(held_back)))
     }
 
     fn copy_service(&self, to: &Endpoint) -> Result<(CopyServiceClient<AuthorizedChannel>, Shown)> {

@@ -11,6 +11,7 @@ mod grpc;
 mod guard;
 mod lane;
 mod packer;
+mod pool;
 mod receive;
 
 use std::time::Duration;
@@ -19,6 +20,8 @@ use async_trait::async_trait;
 pub use endpoint::Endpoint;
 use futures::stream::BoxStream;
 pub use grpc::GrpcTransport;
+pub use pool::ConnectionPool;
+pub(crate) use pool::Sharing;
 use quorate_proto::{admin::v1 as admin, copy::v1 as copy, v1 as wire};
 use tokio::sync::mpsc::UnboundedReceiver;
 

@@ -36,7 +36,10 @@ import { type Producer, Writer } from "./writer.js";
 
 /** Settings of a client. By default, appends wait for a quorum and have no receipt. */
 export interface Options extends Durability {
-  /** From `quorate access token`, or a function that returns it. Without one, the gateway decides. */
+  /**
+   * From `quorate access token`, or a JWT from an identity provider. Without one, the gateway decides. A function is called
+   * for each request, so it can return a renewed token, with which open streams continue too.
+   */
   token?: string | (() => string | Promise<string>);
   /**
    * Further gateways of the same cluster, or of linked sites. The client turns to the next one when a gateway is down,

@@ -1,7 +1,7 @@
 import { checkFields } from "./checks.js";
 import { invalid, QuorateError } from "./errors.js";
 
-/** From `quorate access token`, or a function that returns it. */
+/** A token from `quorate access token`, a JWT, or a function that returns the current one. */
 export type Token = string | (() => string | Promise<string>);
 
 /** A further gateway. Without a token of its own, it gets the client's. */

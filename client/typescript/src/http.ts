@@ -12,6 +12,9 @@ const ATTEMPT_MS = 15_000;
 /** A shorter body needs only a small part of an attempt, even at 20 kB/s. */
 const LARGE_BODY = 32_768;
 
+/** The longest JWT that gateways and nodes accept. */
+const MAX_TOKEN_BYTES = 12_288;
+
 /** Timers with a longer delay fire at once. */
 export const MAX_TIMER_MS = 2 ** 31 - 1;
 
@@ -72,7 +75,8 @@ export async function call<T>(
           // The line may be slow, and `fetch` does not show the progress of an upload.
           attemptMs *= 2;
         }
-        let error = transport.gateways.review(gateway, request.path, classify(thrown, gateway, request));
+        const classified = await connection.checkRefusal(gateway, classify(thrown, gateway, request), deadline);
+        let error = transport.gateways.review(gateway, request.path, classified);
         if (thrown instanceof QuorateError) {
           refusal = thrown;
         } else if (refusal !== undefined) {
@@ -124,6 +128,8 @@ export function withJson(request: Request, body: object): Request {
 export class Connection {
   /** Whether the answer has begun to arrive. */
   answering = false;
+  /** The token that it has presented. */
+  #token: string | undefined;
   readonly #controller = new AbortController();
   readonly #signal: AbortSignal | undefined;
   readonly #forward = (): void => { this.#controller.abort(this.#signal?.reason); };
@@ -139,7 +145,8 @@ export class Connection {
     // Browsers drop this header. It tells the gateway that DNS rebinding is not a concern.
     const headers: Record<string, string> = { "Sec-Quorate-Client": "typescript", ...request.headers };
     if (gateway.token !== undefined) {
-      headers["Authorization"] = `Bearer ${(await gateway.token()).trim()}`;
+      this.#token = await currentToken(gateway.token);
+      headers["Authorization"] = `Bearer ${this.#token}`;
     }
     const { signal } = this.#controller;
     signal.throwIfAborted();
@@ -151,6 +158,22 @@ export class Connection {
     }
     transport.onAnswer?.(response.headers);
     return response;
+  }
+
+  /**
+   * The same error. If the token was refused and the program has a new one, another attempt helps: so a stream outlives
+   * the token with which it began.
+   */
+  async checkRefusal(gateway: Gateway, error: QuorateError, deadline: number): Promise<QuorateError> {
+    const { token } = gateway;
+    if (error.kind !== "NOT_AUTHENTICATED" || token === undefined) {
+      return error;
+    }
+    // If the program has no token at the moment, the next attempt asks again, and reports why.
+    const timeoutMs = Math.min(ATTEMPT_MS, deadline - Date.now());
+    const current = await this.within(timeoutMs, () => currentToken(token)).catch(() => undefined);
+    this.#signal?.throwIfAborted();
+    return current === this.#token ? error : new QuorateError({ ...error.problem, retryable: true }, { cause: error.cause });
   }
 
   /** Limits the time of `work`, even if it ignores the abort, as a program's token function does. */
@@ -183,6 +206,18 @@ export class Connection {
     this.release();
     this.#controller.abort();
   }
+}
+
+/** Asks the program for its token. The check keeps `fetch` from quoting an invalid header in its error. */
+async function currentToken(source: () => string | Promise<string>): Promise<string> {
+  const token = (await source()).trim();
+  if (!/^[!-~]*$/.test(token)) {
+    throw invalid("this is no token: it contains a space, a line break or a special character");
+  }
+  if (token.length > MAX_TOKEN_BYTES) {
+    throw invalid(`this token has ${token.length} bytes, and the limit is ${MAX_TOKEN_BYTES}`);
+  }
+  return token;
 }
 
 /** The path of a log. */
