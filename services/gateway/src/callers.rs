@@ -1,7 +1,8 @@
 //! As whom the gateway calls the cluster: with the caller's token, or else with its own credentials.
 
 use std::{
-    collections::HashMap,
+    cmp::Reverse,
+    collections::{HashMap, HashSet},
     str::FromStr,
     sync::Arc,
     time::{Duration, Instant},
@@ -9,14 +10,24 @@ use std::{
 
 use axum::http::{HeaderMap, header};
 use parking_lot::Mutex;
-use quorate_client::{AccessToken, Client, Consistency};
-use quorate_kit::{exit::Failure, options::Global, sdk};
+use quorate_client::{AccessToken, Client, Consistency, Error};
+use quorate_kit::{
+    exit::Failure,
+    options::Global,
+    sdk::{self, TokenClients},
+};
 use quorate_proto::v1::ErrorKind;
 
 use super::problem::Problem;
 
-/// For how many tokens clients are kept. Each has connections of its own.
-const MAX_KEPT: usize = 256;
+/// For how many tokens clients are kept.
+const MAX_TOKENS: usize = 4096;
+
+/// How many principals these tokens may have. Each has connections of its own.
+const MAX_PRINCIPALS: usize = 256;
+
+/// A token that was not used for this long has probably been replaced by a newer one.
+const MAX_IDLE: Duration = Duration::from_secs(300);
 
 /// How long the gateway relies on the cluster refusing unknown callers, or accepting a known one.
 const CHECK_AGAIN: Duration = Duration::from_secs(60);
@@ -32,8 +43,8 @@ pub struct Caller {
 }
 
 impl Caller {
-    fn new(client: Client) -> Arc<Self> {
-        Arc::new(Self { client, accepted: Mutex::default() })
+    fn new(client: Client, accepted: Option<Instant>) -> Arc<Self> {
+        Arc::new(Self { client, accepted: Mutex::new(accepted) })
     }
 
     /// Keeps a stranger from making the gateway read and decode a body. The cluster still authorizes each call.
@@ -41,31 +52,52 @@ impl Caller {
     /// # Errors
     /// The cluster refuses the credentials, or has never accepted them and does not answer.
     pub async fn authenticate(&self) -> Result<(), Problem> {
-        use quorate_client::ErrorKind::{NotAllowed, NotAuthenticated};
         let accepted = *self.accepted.lock();
         let answer = match accepted {
             Some(at) if at.elapsed() < CHECK_AGAIN => return Ok(()),
             Some(_) => self.client.with_timeout(RECHECK_TIMEOUT).who_am_i().await,
             None => self.client.who_am_i().await,
         };
-        // The call itself reports any other error. Nodes before 0.8.0 don't know this question.
-        let refusal = answer.err().filter(|error| {
-            matches!(error.kind(), NotAuthenticated | NotAllowed)
-                || (accepted.is_none() && error.is_retryable())
-        });
+        let refusal = answer.err().filter(|error| fails_check(error, accepted.is_some()));
         *self.accepted.lock() = refusal.is_none().then(Instant::now);
         refusal.map_or(Ok(()), |error| Err(error.into()))
     }
 }
 
-/// A caller with a token, and when it was used last.
-type Known = (Arc<Caller>, Instant);
+/// Whether a request ends with this error from `WhoAmI`. The call itself reports any other error. Nodes before 0.8.0
+/// don't know the question.
+fn fails_check(error: &Error, was_accepted: bool) -> bool {
+    use quorate_client::ErrorKind::{NotAllowed, NotAuthenticated};
+    matches!(error.kind(), NotAuthenticated | NotAllowed) || (!was_accepted && error.is_retryable())
+}
+
+/// A caller with a token that the cluster has accepted.
+struct Known {
+    caller: Arc<Caller>,
+    principal: String,
+    used: Instant,
+}
+
+/// Drops callers until a token of `principal` fits, beginning with those that were used least recently.
+fn evict(known: &mut HashMap<[u8; 32], Known>, principal: &str, now: Instant) {
+    let mut newest_first: Vec<_> = known.iter().collect();
+    newest_first.sort_unstable_by_key(|(_, entry)| Reverse(entry.used));
+    let mut principals = HashSet::from([principal]);
+    let kept = newest_first.iter().take(MAX_TOKENS - 1).take_while(|(_, entry)| {
+        principals.insert(&entry.principal);
+        principals.len() <= MAX_PRINCIPALS && now.duration_since(entry.used) < MAX_IDLE
+    });
+    let kept = kept.count();
+    let dropped: Vec<[u8; 32]> = newest_first[kept..].iter().map(|(hash, _)| **hash).collect();
+    for hash in dropped {
+        known.remove(&hash);
+    }
+}
 
 pub struct Callers {
     /// For callers without a token; `None` if they are refused.
     own: Option<Arc<Caller>>,
-    /// The cluster, without the gateway's credentials.
-    cluster: Global,
+    tokens: TokenClients,
     /// A client without credentials, and when the cluster last refused it.
     anonymous: (Client, Mutex<Option<Instant>>),
     /// By the hash of the token.
@@ -78,10 +110,10 @@ impl Callers {
     /// # Errors
     /// An address or a file is invalid.
     pub fn new(global: &Global, require_token: bool) -> Result<Self, Failure> {
-        let own = (!require_token).then(|| sdk::client(global)).transpose()?.map(Caller::new);
-        let cluster = global.without_credentials();
-        let anonymous = (sdk::builder(&cluster).build()?, Mutex::default());
-        Ok(Self { own, cluster, anonymous, known: Mutex::default() })
+        let own = (!require_token).then(|| sdk::client(global)).transpose()?;
+        let own = own.map(|client| Caller::new(client, None));
+        let anonymous = (sdk::builder(&global.without_credentials()).build()?, Mutex::default());
+        Ok(Self { own, tokens: TokenClients::new(global), anonymous, known: Mutex::default() })
     }
 
     /// Whether the cluster refuses unknown callers. Otherwise a made-up token would pass.
@@ -107,8 +139,8 @@ impl Callers {
     /// The caller that sent these headers.
     ///
     /// # Errors
-    /// The caller has to send a token, or a valid one.
-    pub fn of(&self, headers: &HeaderMap) -> Result<Arc<Caller>, Problem> {
+    /// The caller has to send a token, or a valid one. Or its token is new, and the cluster does not answer.
+    pub async fn of(&self, headers: &HeaderMap) -> Result<Arc<Caller>, Problem> {
         let refused = |message: &str| Problem::of(ErrorKind::NotAuthenticated, message);
         let Some(shown) = headers.get(header::AUTHORIZATION) else {
             let missing = "this gateway accepts only callers that send a token";
@@ -120,29 +152,68 @@ impl Callers {
             _ => return Err(refused("the header authorization is not Bearer TOKEN")),
         };
         let token = AccessToken::from_str(token).map_err(|why| refused(&why.to_string()))?;
-        let (hash, now) = (token.sha256(), Instant::now());
+        let hash = token.sha256();
+        if let Some(entry) = self.known.lock().get_mut(&hash) {
+            entry.used = Instant::now();
+            return Ok(entry.caller.clone());
+        }
+        // Boxed, so that the future of every other request stays small.
+        Box::pin(self.log_in(&token)).await
+    }
+
+    /// Asks the cluster for the principal of a new token, which decides the connections that it uses.
+    async fn log_in(&self, token: &AccessToken) -> Result<Arc<Caller>, Problem> {
+        // A client can't be built only if the token would be sent in plaintext.
+        let unsupported = |why: Error| Problem::of(ErrorKind::Unsupported, why.message());
+        let unchecked = self.tokens.unchecked(token).build().map_err(unsupported)?;
+        let principal = match unchecked.who_am_i().await {
+            Ok(who) => who.name,
+            Err(error) if fails_check(&error, false) => return Err(error.into()),
+            Err(_) => String::new(),
+        };
+        let client = self.tokens.builder(token, &principal).build().map_err(unsupported)?;
+        let now = Instant::now();
         let mut known = self.known.lock();
-        if let Some((caller, used)) = known.get_mut(&hash) {
-            *used = now;
-            return Ok(caller.clone());
-        }
-        // It fails only if the token would be sent in plaintext.
-        let client = sdk::token_client(&self.cluster, &token);
-        let client = client.map_err(|why| Problem::of(ErrorKind::Unsupported, why.message()))?;
-        if known.len() >= MAX_KEPT {
-            let oldest = known.iter().min_by_key(|(_, (_, used))| *used).map(|(hash, _)| *hash);
-            known.remove(&oldest.expect("there are some"));
-        }
-        let caller = Caller::new(client);
-        known.insert(hash, (caller.clone(), now));
-        Ok(caller)
+        evict(&mut known, &principal, now);
+        // Another request with this token may have been faster.
+        let entry = Known { caller: Caller::new(client, Some(now)), principal, used: now };
+        Ok(known.entry(token.sha256()).or_insert(entry).caller.clone())
     }
 
     /// Delivers what is still to be appended.
     pub async fn close(&self) {
         let known = std::mem::take(&mut *self.known.lock());
-        let callers = known.into_values().map(|(caller, _)| caller).chain(self.own.clone());
+        let callers = known.into_values().map(|entry| entry.caller).chain(self.own.clone());
         let closing = callers.map(|caller| async move { caller.client.close().await });
         futures::future::join_all(closing).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_callers_are_kept_within_the_limits_on_tokens_principals_and_idle_time() {
+        let client = Client::builder().endpoints(["127.0.0.1:1"]).build().unwrap();
+        let caller = Caller::new(client, None);
+        let start = Instant::now();
+        for (tokens, principals, idle, kept) in [
+            (1000, 10, Duration::ZERO, 1000),
+            (MAX_TOKENS, 10, Duration::ZERO, MAX_TOKENS - 1),
+            (1000, 1000, Duration::ZERO, MAX_PRINCIPALS - 1),
+            (1000, 10, MAX_IDLE - Duration::from_millis(8), 7),
+        ] {
+            let at = |number: usize| start + Duration::from_millis(number as u64);
+            let mut known = HashMap::new();
+            for number in 0..tokens {
+                let principal = (number % principals).to_string();
+                let entry = Known { caller: caller.clone(), principal, used: at(number) };
+                known.insert(AccessToken::generate().sha256(), entry);
+            }
+            evict(&mut known, "new", at(tokens) + idle);
+            assert_eq!(known.len(), kept);
+            assert!(known.values().all(|entry| entry.used >= at(tokens - kept)));
+        }
     }
 }

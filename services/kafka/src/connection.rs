@@ -30,6 +30,9 @@ const MAX_UNANSWERED: usize = 64;
 /// Kafka's default for `connections.max.idle.ms`. Clients close idle connections a little earlier.
 const MAX_IDLE: Duration = Duration::from_secs(600);
 
+/// A SaslHandshake request has only the client's id and the name of a mechanism.
+const MAX_HANDSHAKE_BYTES: usize = 16 << 10;
+
 /// How long a connection that the gateway ends waits for the client to close its side.
 const LINGER: Duration = Duration::from_millis(500);
 
@@ -69,20 +72,19 @@ pub(crate) async fn serve(
     let (input, mut output) = tokio::io::split(stream);
     let mut input = BufReader::new(Lookahead::new(input));
     let served = async {
-        let Authenticated { login, first } = tokio::select! {
+        let mut authenticated = tokio::select! {
             done = security::authenticate(&mut input, &mut output, peer, shared) => done?,
             _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
         };
-        let (queue, unanswered) = mpsc::channel(MAX_UNANSWERED);
-        let requests = Requests { caller: &login.caller, peer, shared, queue };
-        let mut writing = pin!(write_answers(&mut output, unanswered, &shared.gateway, &login));
-        let read = tokio::select! {
-            read = requests.read(&mut input, first, login.session_end()) => read,
-            failed = &mut writing => return failed,
-            revoked = login.revoked() => return Err(revoked),
-        };
-        // Requests that were accepted get their answers, also if the next one was malformed.
-        writing.await.and(read)
+        while let Some(handshake) =
+            serve_session(&mut input, &mut output, authenticated, peer, shared).await?
+        {
+            authenticated = tokio::select! {
+                done = security::log_in_with_sasl(&mut input, &mut output, &handshake, peer, shared) => done?,
+                _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
+            };
+        }
+        Ok::<(), Closed>(())
     };
     let served = served.await;
     // Closing a socket with unread input resets it, which can destroy answers that the client hasn't read yet.
@@ -93,6 +95,27 @@ pub(crate) async fn serve(
     // It fails if the client has gone, which is just as good.
     let _ = time::timeout(LINGER, closing).await;
     served
+}
+
+/// Serves the requests of one login. Returns the SaslHandshake request with which the client begins its next one. By
+/// then all answers are sent, and the next session starts like a new connection, so no request ever changes its caller.
+async fn serve_session(
+    input: &mut BufReader<Lookahead<impl AsyncRead + Unpin>>,
+    output: &mut (impl AsyncWrite + Unpin),
+    Authenticated { login, session_end, first }: Authenticated,
+    peer: &Peer,
+    shared: &Shared,
+) -> Result<Option<Request>, Closed> {
+    let (queue, unanswered) = mpsc::channel(MAX_UNANSWERED);
+    let requests = Requests { caller: &login.caller, peer, shared, queue };
+    let mut writing = pin!(write_answers(output, unanswered, &shared.gateway, &login));
+    let read = tokio::select! {
+        read = requests.read(input, first, session_end) => read,
+        failed = &mut writing => return failed.map(|()| None),
+        revoked = login.revoked() => return Err(revoked),
+    };
+    // Requests that were accepted get their answers, also if the next one was malformed.
+    writing.await.and(read)
 }
 
 struct Requests<'a> {
@@ -107,9 +130,14 @@ impl Requests<'_> {
         self,
         input: &mut BufReader<Lookahead<impl AsyncRead + Unpin>>,
         mut first: Option<Frame>,
-        session_end: impl Future<Output = ()>,
-    ) -> Result<(), Closed> {
-        let mut session_end = pin!(session_end);
+        session_end: Option<time::Instant>,
+    ) -> Result<Option<Request>, Closed> {
+        let mut expired = pin!(async {
+            match session_end {
+                Some(end) => time::sleep_until(end).await,
+                None => std::future::pending().await,
+            }
+        });
         let mut pipeline = Pipeline::default();
         let tenant = &self.caller.tenant;
         let account = tenant.account(&self.shared.budget);
@@ -124,13 +152,18 @@ impl Requests<'_> {
                 Some(frame) => frame,
                 None => tokio::select! {
                     biased;
-                    _ = stopping.wait_for(|stopping| *stopping) => return Ok(()),
-                    () = &mut session_end => return Ok(()),
+                    _ = stopping.wait_for(|stopping| *stopping) => return Ok(None),
+                    () = &mut expired => return Ok(None),
                     frame = Frame::read(input, &account, || tenant.pace(), MAX_FRAME_BYTES, MAX_IDLE) => frame?,
                 },
             };
             let frame_bytes = size_of::<u32>() + bytes.len();
             let request = Request::check(bytes)?;
+            // A larger frame must not outlive its share of the budget.
+            let is_small = frame_bytes <= MAX_HANDSHAKE_BYTES;
+            if request.key == ApiKey::SaslHandshake && session_end.is_some() && is_small {
+                return Ok(Some(request));
+            }
             let arrival = self.shared.gateway.traffic.count_request(request.key, frame_bytes);
             memory.grow(request.decoded_bytes).await;
             let held = Arc::new(Mutex::new(memory.into_shares()));

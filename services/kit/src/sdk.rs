@@ -2,15 +2,17 @@
 
 mod errors;
 mod node;
+mod tokens;
 mod waiting;
 
 use std::time::Duration;
 
 pub use errors::advice_to_allow;
 pub use node::endpoint;
+pub use tokens::TokenClients;
 pub use waiting::Explainer;
 
-use quorate_client::{AccessToken, Client, ClientBuilder, Error, Notice, Route, Waiting};
+use quorate_client::{Client, ClientBuilder, Notice, Route, Waiting};
 
 use crate::{
     exit::Failure,
@@ -100,14 +102,6 @@ pub fn builder(global: &Global) -> ClientBuilder {
         .request_timeout(global.timeout())
         .wait_for_switch(global.other_sites.wait_for_switch)
         .follow_promotions(global.other_sites.follow_promotions)
-}
-
-/// A gateway's client for a caller with this token. It has none of the gateway's own credentials.
-///
-/// # Errors
-/// The token would be sent in plaintext, or the file with the authority can't be used.
-pub fn token_client(global: &Global, token: &AccessToken) -> Result<Client, Error> {
-    builder(&global.without_credentials()).token(token.secret()).build()
 }
 
 /// An address without its scheme.

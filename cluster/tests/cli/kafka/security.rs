@@ -43,7 +43,10 @@ fn a_token_gives_its_principals_permissions_until_it_is_revoked() {
     assert_eq!(anonymous.receive_frame(), None);
     let scram = SaslHandshakeRequest::default().with_mechanism(text("SCRAM-SHA-256"));
     let answer = gateway.connect().call(1, &scram);
-    assert_eq!((answer.error_code, answer.mechanisms), (33, vec![text("PLAIN")]));
+    assert_eq!(
+        (answer.error_code, answer.mechanisms),
+        (33, vec![text("PLAIN"), text("OAUTHBEARER")])
+    );
     let refusal = |user, password| log_in(&gateway, user, password).err().expect("a refusal");
     assert!(refusal("root", &token).contains("not the token's principal"));
     assert!(refusal("billing", "secret").contains("must be a token"));

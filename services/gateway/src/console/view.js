@@ -72,7 +72,7 @@ function askForToken(refusal) {
     !isSecureContext && notice('This connection is not encrypted: others on the network can read the token.'),
     form,
     h('p', { class: 'soft' }, 'An administrator issues one with ', command('quorate access token NAME'),
-      '. The console forgets it when you reload or close this tab.'),
+      '. A JWT from your identity provider works too. The console forgets it when you reload or close this tab.'),
     !refusal && h('p', null, button('Cancel', reload)));
   form.querySelector('input').focus();
 }

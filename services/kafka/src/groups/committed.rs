@@ -319,8 +319,6 @@ async fn read(
                 ErrorKind::CursorNotFound | ErrorKind::LogNotFound => {
                     Ok(Committed { current_epoch, ..Committed::default() })
                 }
-                ErrorKind::NotAllowed => Err(Error::TopicAuthorizationFailed),
-                ErrorKind::NotAuthenticated => Err(Error::GroupAuthorizationFailed),
                 _ => Err(partitions::error(error)),
             };
         }

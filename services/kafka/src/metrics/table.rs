@@ -12,7 +12,7 @@ quorate_kit::metrics! {
     SENT: Counter "quorate_kafka_sent_bytes_total" ["api"]
         "Size of the answers";
     FAILED_LOGINS: Counter "quorate_kafka_failed_logins_total" ["reason"]
-        "Connections that failed to log in; reason is refused (wrong credentials), missing (no credentials), mechanism (not PLAIN), tls (the handshake failed) or unchecked (the cluster did not answer)";
+        "Connections that failed to log in; reason is refused (wrong credentials), missing (no credentials), mechanism (neither PLAIN nor OAUTHBEARER), tls (the handshake failed) or unchecked (the cluster did not answer)";
     LAG_RECORDS: Gauge "quorate_kafka_consumer_lag_records" ["consumer_group" "topic"]
         "Records after the group's committed offsets, summed over the topic's partitions. A partition without an offset counts in full. Only one gateway reports it";
     LAG_AGE: Gauge "quorate_kafka_consumer_lag_seconds" ["consumer_group" "topic"]

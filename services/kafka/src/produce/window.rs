@@ -102,6 +102,8 @@ struct Entry {
     job: Job,
     state: State,
     doubtful: bool,
+    /// An attempt was refused because of its token.
+    was_unauthenticated: bool,
     /// The client has shown that this is its oldest unacknowledged batch.
     is_proven_first: bool,
     /// When the log first missed its predecessor.
@@ -129,6 +131,7 @@ impl Window {
             job,
             state,
             doubtful: false,
+            was_unauthenticated: false,
             is_proven_first: false,
             gap_since: None,
         });
@@ -254,6 +257,13 @@ impl Window {
             }
             Kind::ProducerFenced => ResponseError::InvalidProducerEpoch,
             Kind::Invalid => ResponseError::InvalidRecord,
+            // The gateway's own token may have been renewed since the stream began, and the next stream presents the new one.
+            Kind::NotAuthenticated
+                if error.is_retryable() && !self.queue[0].was_unauthenticated =>
+            {
+                self.queue[0].was_unauthenticated = true;
+                return None;
+            }
             // If they end a stream, they are marked as retryable.
             Kind::NotAuthenticated | Kind::NotAllowed => return Some(error.clone().into()),
             _ if error.is_group_missing() => ResponseError::NotEnoughReplicas,

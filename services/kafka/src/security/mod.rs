@@ -12,7 +12,7 @@ mod tls;
 pub(crate) use self::{
     callers::{Callers, Certified, Login, is_refusal},
     exclusive::{Exclusive, Ownership, keep_exclusive_names},
-    login::{Authenticated, authenticate},
+    login::{Authenticated, authenticate, log_in_with_sasl},
     rights::{Action, Rights, may_view_all},
     tenant::{Pace, Tenant},
     tls::Tls,

@@ -1,6 +1,7 @@
 //! The permission checks for a transactional id and its logs.
 
 use kafka_protocol::ResponseError;
+use quorate_client::ErrorKind;
 use quorate_proto::kafka::TRANSACTION_RULE_PREFIX;
 
 use super::{
@@ -62,9 +63,14 @@ pub fn check_log(call: &Call, log: &str, action: Action) -> Result<(), Refusal> 
 /// The check before a decision, by the current rules. After it, no revocation stops the commit.
 pub async fn check_commit(call: &Call, row: &Row) -> Result<(), Refusal> {
     let asked = call.caller.client.with_timeout(CALL_TIMEOUT).who_am_i().await;
-    let who = asked.map_err(|error| match is_refusal(&error) {
-        true => Refusal::new(ResponseError::TransactionalIdAuthorizationFailed, error.message()),
-        false => unavailable(error),
+    // A client whose token has expired repeats the commit with its next one.
+    let who = asked.map_err(|error| {
+        match is_refusal(&error) && error.kind() != ErrorKind::NotAuthenticated {
+            true => {
+                Refusal::new(ResponseError::TransactionalIdAuthorizationFailed, error.message())
+            }
+            false => unavailable(error),
+        }
     })?;
     if who.administrator {
         return Ok(());

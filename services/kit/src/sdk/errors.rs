@@ -134,7 +134,7 @@ fn advice(error: &Error) -> Option<String> {
     }
     Some(match error.kind() {
         ErrorKind::NotAuthenticated => {
-            "name a certificate with --certificate and --tls-key, or a token with --token-file".into()
+            "the cluster needs a valid certificate (--certificate and --tls-key), or a valid token (--token-file)".into()
         }
         ErrorKind::NotAllowed => match error.reason() {
             // Advice to make the caller an administrator would lift all of its limits.
