@@ -373,10 +373,14 @@ async fn main() -> Result<(), Box<dyn StdError>> {
     let nodes = std::env::var("QUORATE_ENDPOINTS")?;
     let careless = std::env::args().any(|word| word == "careless");
     let mut builder = Client::builder().endpoints(nodes.split(','));
-    if let [Ok(ca), Ok(certificate), Ok(key)] =
-        ["QUORATE_CA", "QUORATE_CERTIFICATE", "QUORATE_KEY"].map(std::env::var)
-    {
-        builder = builder.ca_file(ca).certificate_files(certificate, key);
+    if let Ok(ca) = std::env::var("QUORATE_CA") {
+        builder = builder.ca_file(ca);
+    }
+    if let [Ok(certificate), Ok(key)] = ["QUORATE_CERTIFICATE", "QUORATE_KEY"].map(std::env::var) {
+        builder = builder.certificate_files(certificate, key);
+    }
+    if let Ok(file) = std::env::var("QUORATE_TOKEN_FILE") {
+        builder = builder.token_file(file);
     }
     let builder = builder.on_notice(whole_topics::count_warning);
     let client = builder.request_timeout(Duration::from_secs(60)).build()?;

@@ -1,6 +1,7 @@
 // Plays scenarios with the TypeScript client: reads commands from stdin, a line of JSON each, and answers in the same
 // way.
 // @ts-check
+import { readFile } from "node:fs/promises";
 import { createInterface } from "node:readline";
 
 import { Quorate, QuorateError } from "../../typescript/dist/index.js";
@@ -21,7 +22,9 @@ import { callTopic } from "./topics.mjs";
  */
 
 const url = process.env["QUORATE_URL"] ?? "";
-const usual = new Quorate(url, { timeoutMs: 60_000 });
+const tokenFile = process.env["QUORATE_TOKEN_FILE"];
+const credentials = tokenFile === undefined ? {} : { token: () => readFile(tokenFile, "utf8") };
+const usual = new Quorate(url, { ...credentials, timeoutMs: 60_000 });
 
 /**
  * @param {unknown} error
@@ -223,6 +226,6 @@ async function produce(quorate, command) {
 for await (const line of createInterface({ input: process.stdin })) {
   /** @type {Command} */
   const command = JSON.parse(line);
-  const quorate = command.timeout_ms === undefined ? usual : new Quorate(url, { timeoutMs: command.timeout_ms });
+  const quorate = command.timeout_ms === undefined ? usual : new Quorate(url, { ...credentials, timeoutMs: command.timeout_ms });
   console.log(JSON.stringify(await run(quorate, command).catch(failure)));
 }

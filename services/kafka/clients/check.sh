@@ -11,7 +11,7 @@ OWN_SUITES=(franz-go-suite kafka-go-suite kafka-python-suite)
 EXACTLY_ONCE=(exactly-once-streams exactly-once-flink exactly-once-connect)
 ALL=(kcat franz-go sarama sarama-2.8 sarama-3.6 confluent-kafka kafka-python kafka-python-2.8 aiokafka kafkajs java
   kafkajs-reconnects kafka-go-reconnects console streams flink connect verifiable verifiable-kip-848 whole-topic
-  "${EXACTLY_ONCE[@]}" migration migration-3.9)
+  logins "${EXACTLY_ONCE[@]}" migration migration-3.9)
 
 usage() {
   cat <<TEXT
@@ -116,7 +116,7 @@ find_lacking() {
   lacking=''
   case $1 in
     *-suite) can_isolate || lacking='a network namespace' ;;
-    whole-topic) ;;
+    whole-topic | logins) ;;
     *) apt_install kcat:kcat || lacking=kcat ;;
   esac
   case $1 in
@@ -125,6 +125,7 @@ find_lacking() {
     confluent-kafka | kafka-python* | aiokafka) has_pip || lacking=pip ;;
     kafkajs*) command -v npm >/dev/null || lacking=npm ;;
     whole-topic) { has_java && command -v go >/dev/null; } || lacking='a JDK, Maven and Go' ;;
+    logins) { has_java && has_pip && command -v npm >/dev/null; } || lacking='a JDK, Maven, pip and npm' ;;
     *connect) { has_java && has_postgres; } || lacking='a JDK, Maven and PostgreSQL' ;;
     migration*) { has_java && apt_install openssl:openssl; } || lacking='a JDK, Maven and openssl' ;;
     *) has_java || lacking='a JDK and Maven' ;;
@@ -140,6 +141,7 @@ install() {
     kafkajs*) once node node/package-lock.json with_npm ;;
     java) build_java kafka Adapter ;;
     whole-topic) build_java kafka Adapter; go -C "$ROOT/client/conformance/go" build -o "$TOOLS" ./topicworker ;;
+    logins) build_java kafka Logins; install confluent-kafka; once node node/package-lock.json with_npm ;;
     console | verifiable*) build_java kafka ;;
     *streams) build_java kafka WordCount ;;
     *flink) build_java kafka Adapter; build_java flink UpperCase ;;

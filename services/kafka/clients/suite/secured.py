@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import os
 import re
+from collections.abc import Sequence
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -20,8 +21,9 @@ class Secured(Server):
 
     name = "quorate"
 
-    def __init__(self, folder: Path, cleanup: ExitStack) -> None:
+    def __init__(self, folder: Path, cleanup: ExitStack, settings: Sequence[str] = ()) -> None:
         super().__init__(folder, cleanup)
+        self._settings = settings
         self.programs = Path(os.environ["QUORATE_BIN_DIR"])
         self.home = folder / "node1"
         """The folder with the certificate authority, and the administrator's profile."""
@@ -43,7 +45,7 @@ class Secured(Server):
         home = self.folder / f"node{node}"
         where = ("--address", "127.0.0.1", "--base-port", str(PORT + node - 1), "--dir", str(home))
         printed = run(self.programs / "quorate-node", *command, *where, "--no-start", env=self.env)
-        settings = (f"listen.http={address(9 + node)}", "log.segment_mb=16", "disk.reserve_mb=0")
+        settings = (f"listen.http={address(9 + node)}", "log.segment_mb=16", "disk.reserve_mb=0", *self._settings)
         options = ("--config", str(home / "node.toml"), *(f"--set={setting}" for setting in settings))
         self.nodes[node] = self._launcher.launch(f"node{node}", "quorate-node", *options)
         self.wait_for_nodes()
@@ -100,6 +102,19 @@ class Secured(Server):
             print(f"    a gateway of {run(program, '--version').strip()}")
             self._start_gateway(offset, *options, "--advertise", tap, "--kafka-transactions", program=program)
         self.address = ",".join(taps.values())
+
+    def start_gateways_with_token(self, token: Path) -> str:
+        """Starts two gateways with transactions at `address`, and an HTTP gateway, whose URL it returns.
+
+        Their own credential is this file, and their callers need tokens. They have no TLS, which loopback allows.
+        """
+        options = ["--endpoints", self.env["QUORATE_ENDPOINTS"], "--token-file", str(token), "--require-token"]
+        options += ["--profile", os.devnull, "--ca", str(self.home / "ca.pem")]
+        for offset in (24, 25):
+            self._start_gateway(offset, *options, "--kafka-transactions")
+        self.address = f"{address(24)},{address(25)}"
+        self._launcher.launch("http", "quorate", "gateway", "--listen", address(26), *options).wait_until_ready()
+        return f"http://{address(26)}"
 
     def leader(self, group: int) -> Launched:
         self.wait_for_nodes()
