@@ -90,6 +90,12 @@ impl Error {
         )
     }
 
+    /// Whether a stream has only outlived its token. The file has a newer one, which the next stream presents.
+    pub(crate) fn is_replaced_token(&self) -> bool {
+        let Self::Client(error) = self else { return false };
+        error.kind() == ErrorKind::NotAuthenticated && error.is_retryable()
+    }
+
     /// Whether the link is no longer as the caller found it.
     pub(crate) fn is_outdated(&self) -> bool {
         matches!(self, Self::Superseded | Self::Split)

@@ -189,6 +189,13 @@ impl Trouble {
     }
 
     pub async fn back_off(&mut self, problem: Problem) {
+        // An export that has outlived its token is no failure. The file has a newer one, which the next export presents.
+        if let Problem::Cluster(error) = &problem
+            && error.kind() == ErrorKind::NotAuthenticated
+            && error.is_retryable()
+        {
+            return;
+        }
         self.failed(problem);
         self.pause().await;
     }

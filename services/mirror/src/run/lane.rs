@@ -100,7 +100,9 @@ impl Run<'_> {
             if error.is_outdated() || has_diverged && self.past.follows_forks {
                 return Err(error);
             }
-            lane.report(&error);
+            if !error.is_replaced_token() {
+                lane.report(&error);
+            }
             lane.writer.flush().await?;
             back_off(&mut lane.backoff).await;
         }
