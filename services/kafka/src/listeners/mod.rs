@@ -87,7 +87,7 @@ impl Reserved {
         let Some(advertised) = advertised else {
             let clients = clients_of(planned.name.as_deref());
             let option = match planned.name {
-                Some(_) => ",advertise=HOST:PORT to its --kafka-listener",
+                Some(_) => "the option advertise=HOST:PORT to its --kafka-listener",
                 None => "--advertise HOST:PORT",
             };
             return Err(Failure::usage(format!("{clients} can't connect to {bound}")).advise(

@@ -11,6 +11,7 @@ use kafka_protocol::{
     },
 };
 use quorate_client::{Acknowledgement, ClaimOptions};
+use quorate_local::Ports;
 
 use self::consumer::redirection;
 use super::{
@@ -150,6 +151,28 @@ fn only_the_leader_redirects_and_only_offsets_that_the_log_has() {
             (None, Some(ResponseError::OffsetOutOfRange))
         );
     }
+}
+
+#[test]
+fn a_consumer_is_redirected_only_to_a_gateway_that_has_its_listener() {
+    const PARTITIONS: usize = 32;
+    let cluster = Cluster::of(1);
+    let ports = Ports::reserve(2).unwrap();
+    let outside = [0, 1].map(|n| format!("127.0.0.1:{}", ports.first() + n));
+    let listeners = outside.each_ref().map(|address| format!("--kafka-listener=out={address}"));
+    let first = Gateway::start(&cluster, &["--broker-id=1", "--zone=z1", &listeners[0]]);
+    let _second = Gateway::start(&cluster, &["--broker-id=2", "--zone=z2", &listeners[1]]);
+    let _lacking = Gateway::start(&cluster, &["--broker-id=3", "--zone=z3"]);
+    cluster.wait("all zones to be known", |_| racks(&first) == ["z1", "z2", "z3"]);
+    first.connect().create_topic("t", PARTITIONS as i32, &[]);
+
+    let target = |address: &str, rack: &str| {
+        let request = waiting("t", &[0; PARTITIONS], 1).with_rack_id(text(rack));
+        fetch(&mut Connection::to(address), &request).iter().find_map(redirection)
+    };
+    assert_eq!(target(&first.address, "z3"), Some(BrokerId(3)));
+    assert_eq!(target(&outside[0], "z2"), Some(BrokerId(2)));
+    assert_eq!(target(&outside[0], "z3"), None);
 }
 
 #[test]
