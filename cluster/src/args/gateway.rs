@@ -12,8 +12,7 @@ use quorate_kit::{output::units, service::ServiceArgs};
 #[command(after_help = "Examples:\n  \
     quorate gateway\n  \
     quorate gateway --allow-origin http://localhost:3000\n  \
-    quorate gateway --listen 0.0.0.0:7180 --require-token --http-certificate client-web.pem \
-    --http-key client-web.key\n  \
+    quorate gateway --listen [::]:7180 --require-token --http-certificate web.pem --http-key web.key\n  \
     quorate gateway --metrics 127.0.0.1:7380 --stop-delay 5s --log-format json\n  \
     quorate gateway --check-ready 127.0.0.1:7380\n  \
     quorate gateway --kafka 127.0.0.1:9092\n  \
