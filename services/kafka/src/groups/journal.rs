@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use quorate_client::{
     AppendOptions, Attributes, Client, Consistency, ErrorKind, LogInfo, MAX_BATCH_BYTES,
-    MAX_RECORD_BYTES, Record, Result,
+    MAX_SMALL_RECORD_BYTES, Record, Result,
 };
 
 use super::stored::{self, Replay, StoredGroup};
@@ -17,7 +17,7 @@ pub const EPOCH_STRIDE: u64 = 1 << 32;
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Bounds the framing of a batch's records.
 const RECORD_OVERHEAD_BYTES: usize = 128;
-const _: () = assert!(MAX_RECORD_BYTES < MAX_BATCH_BYTES / 2);
+const _: () = assert!(MAX_SMALL_RECORD_BYTES < MAX_BATCH_BYTES / 2);
 
 pub struct Journal {
     client: Client,

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::{Buf, Bytes};
 use prost::{DecodeError, Message};
-use quorate_client::{MAX_RECORD_BYTES, Record};
+use quorate_client::{MAX_SMALL_RECORD_BYTES, Record};
 
 use super::{
     charges::Kind,
@@ -16,7 +16,7 @@ use super::{
 };
 
 /// Leaves space for the key.
-const PIECE_BYTES: usize = MAX_RECORD_BYTES / 2;
+const PIECE_BYTES: usize = MAX_SMALL_RECORD_BYTES / 2;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct StoredGroup {

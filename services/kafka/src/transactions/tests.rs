@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use kafka_protocol::ResponseError::{self, *};
 use proptest::prelude::*;
 use prost::Message;
-use quorate_client::MAX_RECORD_BYTES;
+use quorate_client::MAX_SMALL_RECORD_BYTES;
 use tokio::time::Instant;
 
 use super::{
@@ -218,7 +218,7 @@ fn the_largest_transaction_fits_into_a_record() {
     row.end(from, OWN, true, Some(9)).unwrap();
     let ends: Ends = row.targets.keys().map(|log| (names::tag(log), i32::MAX)).collect();
     row.sequences.advance(&ends.keys().copied().collect(), &ends);
-    assert!(row.encoded_len() + 2 * names::MAX_ID_BYTES < MAX_RECORD_BYTES);
+    assert!(row.encoded_len() + 2 * names::MAX_ID_BYTES < MAX_SMALL_RECORD_BYTES);
 }
 
 /// Commits a transaction whose batches for this log end at the sequence `end`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kafka_protocol::ResponseError as Error;
 use prost::Message;
-use quorate_client::MAX_RECORD_BYTES;
+use quorate_client::MAX_SMALL_RECORD_BYTES;
 
 use super::{
     access::Title,
@@ -16,7 +16,7 @@ use crate::refusal::Refusal;
 
 pub const MAX_PARTITIONS: usize = 2000;
 /// Requests can't make a row larger than this. The rest is for its key, its sequences, and changes that can't be refused.
-pub const MAX_ROW_BYTES: usize = MAX_RECORD_BYTES / 8 * 7;
+pub const MAX_ROW_BYTES: usize = MAX_SMALL_RECORD_BYTES / 8 * 7;
 /// No connection has this id.
 pub const NO_CONNECTION: u64 = 0;
 /// The highest epoch that a producer gets. Fencing it still fits into Kafka's 16 bits.
