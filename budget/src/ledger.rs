@@ -11,10 +11,12 @@ use std::{
 pub(crate) type Ticket = u64;
 
 #[derive(Debug)]
-struct Waiter {
-    ticket: Ticket,
-    bytes: usize,
-    waker: Waker,
+pub(crate) struct Waiter {
+    pub ticket: Ticket,
+    pub bytes: usize,
+    /// See [`crate::Account::take_patiently`].
+    pub is_patient: bool,
+    pub waker: Waker,
 }
 
 #[derive(Debug)]
@@ -70,7 +72,11 @@ impl Ledger {
 
     /// The overdraft goes to the tenant that holds least, and among equals to the oldest request.
     pub fn may_overdraw(&self, ticket: Ticket) -> bool {
-        let next = self.heads().min_by_key(|(tenant, head)| (self.held_by(tenant), head.ticket));
+        let lone_tenant_bytes = crate::allowance(self.limit_bytes, 0, 0);
+        let candidates = self
+            .heads()
+            .filter(|(tenant, head)| !head.is_patient || self.held_by(tenant) <= lone_tenant_bytes);
+        let next = candidates.min_by_key(|(tenant, head)| (self.held_by(tenant), head.ticket));
         self.overdraft_bytes.is_none() && next.is_some_and(|(_, head)| head.ticket == ticket)
     }
 
@@ -107,10 +113,10 @@ impl Ledger {
         self.next_ticket
     }
 
-    pub fn enqueue(&mut self, tenant: &Arc<str>, ticket: Ticket, bytes: usize, waker: &Waker) {
+    pub fn enqueue(&mut self, tenant: &Arc<str>, waiter: Waiter) {
         let queue = self.waiting.entry(tenant.clone()).or_default();
-        let at = queue.partition_point(|waiter| waiter.ticket < ticket);
-        queue.insert(at, Waiter { ticket, bytes, waker: waker.clone() });
+        let at = queue.partition_point(|earlier| earlier.ticket < waiter.ticket);
+        queue.insert(at, waiter);
     }
 
     pub fn set_waker(&mut self, tenant: &str, ticket: Ticket, waker: &Waker) {

@@ -8,7 +8,7 @@ use std::{
 
 use crate::{
     Budget,
-    ledger::{Ledger, Ticket},
+    ledger::{Ledger, Ticket, Waiter},
 };
 
 /// One tenant's access to a budget.
@@ -26,7 +26,13 @@ impl Account {
     /// A share of no bytes.
     #[must_use]
     pub fn share(&self) -> Share {
-        Share { account: self.clone(), bytes: 0, is_overdraft: false, ticket: None }
+        Share {
+            account: self.clone(),
+            bytes: 0,
+            is_overdraft: false,
+            is_patient: false,
+            ticket: None,
+        }
     }
 
     /// Never waits, and never takes the overdraft.
@@ -39,6 +45,16 @@ impl Account {
     /// Waits for a share. A tenant's requests are served in their order. Cancel safe.
     pub async fn take(&self, bytes: usize) -> Share {
         let mut share = self.share();
+        share.grow(bytes).await;
+        share
+    }
+
+    /// Like [`Self::take`], but it doesn't get the overdraft while the tenant holds more than a lone tenant may take.
+    /// That is for memory which [`Share::set`] keeps after this share has ended: one overdraft after another would
+    /// add to it without a bound.
+    pub async fn take_patiently(&self, bytes: usize) -> Share {
+        let mut share = self.share();
+        share.is_patient = true;
         share.grow(bytes).await;
         share
     }
@@ -62,6 +78,8 @@ pub struct Share {
     account: Account,
     bytes: usize,
     is_overdraft: bool,
+    /// See [`Account::take_patiently`].
+    is_patient: bool,
     /// Issued when it first grows.
     ticket: Option<Ticket>,
 }
@@ -156,7 +174,11 @@ impl Request<'_> {
             let tenant = share.account.tenant.clone();
             let ticket = share.ticket(ledger);
             if queued.replace(ticket).is_none() {
-                ledger.enqueue(&tenant, ticket, *bytes, waker);
+                let is_patient = share.is_patient;
+                ledger.enqueue(
+                    &tenant,
+                    Waiter { ticket, bytes: *bytes, is_patient, waker: waker.clone() },
+                );
             }
             let fits = *bytes <= ledger.available(&tenant, Some(ticket));
             if !fits && !ledger.may_overdraw(ticket) {

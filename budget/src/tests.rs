@@ -178,3 +178,18 @@ proptest! {
         prop_assert_eq!(budget.used_bytes(), 0);
     }
 }
+
+#[test]
+fn a_patient_request_leaves_the_overdraft_to_others_until_its_tenant_is_within_its_part() {
+    let budget = Budget::new(80);
+    let mut unsent = budget.account("a").share();
+    unsent.set(75);
+    let account = budget.account("a");
+    let future = Box::pin(async move { account.take_patiently(20).await });
+    let mut patient = Task { future, woken: Arc::new(Woken(AtomicBool::new(true))) };
+    assert!(patient.poll().is_none() && budget.account("a").is_needed());
+    assert!(Task::growing(budget.account("b").share(), 100).poll().is_some());
+    assert!(patient.poll().is_none());
+    unsent.set(70);
+    assert!(patient.poll().is_some());
+}

@@ -8,6 +8,7 @@ use std::{
 
 use futures::Stream;
 use quorate_budget::{Account, Share};
+use quorate_state_machine::limits::MAX_BATCH_BYTES;
 use tokio::sync::{Mutex, OwnedMutexGuard, mpsc};
 use tonic::{Response, Status};
 
@@ -88,7 +89,12 @@ impl Allowance {
 
     async fn wait(&self, bytes: usize) -> Held {
         let turn = self.turn.clone().lock_owned().await;
-        Held { share: Some(self.account.take(bytes).await), _turn: Some(turn) }
+        // A few dozen of the largest messages would exhaust the budget, which closes even connections that are read.
+        let share = match bytes > MAX_BATCH_BYTES {
+            true => self.account.take_patiently(bytes).await,
+            false => self.account.take(bytes).await,
+        };
+        Held { share: Some(share), _turn: Some(turn) }
     }
 }
 

@@ -12,6 +12,7 @@ use futures::{TryFutureExt, future::Either};
 use hyper::body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use quorate_budget::{Account, Share};
+use quorate_state_machine::limits::MAX_BATCH_BYTES;
 use quorate_tls::line::{LONGEST_TRANSFER, Progress};
 use tonic::{
     Status,
@@ -32,6 +33,10 @@ const APPENDS: &str = "/quorate.v1.LogService/Append";
 
 /// HTTP/2 buffers at least this much for every stream anyway.
 const UNCOUNTED_BYTES: usize = 16 << 10;
+
+/// A frame with a large record goes to HTTP/2 in pieces of this size. Otherwise, a caller that is still taking it
+/// could not be told from one that has stopped.
+const PIECE_BYTES: usize = 512 << 10;
 
 /// The caller of one call. It lives until HTTP/2 has sent or dropped the last frame.
 pub(super) struct Reader {
@@ -179,7 +184,9 @@ where
                 unread: Mutex::new(Unread { frames: 0, wants_more: false, since: runtime::now() }),
             });
             reader.context.answers.readers.lock().insert(reader.id, Arc::downgrade(&reader));
-            response.map(|inner| Body::new(Counted { inner, reader, unencoded, last: None }))
+            response.map(|inner| {
+                Body::new(Counted { inner, reader, unencoded, rest: Bytes::new(), last: None })
+            })
         };
         Either::Right(Box::pin(self.inner.call(request).map_ok(count)))
     }
@@ -190,6 +197,8 @@ struct Counted {
     reader: Arc<Reader>,
     /// See [`Held::until_encoded`].
     unencoded: Option<Arc<Held>>,
+    /// The pieces of a large frame that HTTP/2 has not asked for yet. The whole frame counts until the last is sent.
+    rest: Bytes,
     /// tonic keeps the buffer of its last frame, and reuses it unless it is shared. Sharing it makes the next small
     /// message, such as a tail's heartbeat, release a large buffer.
     last: Option<Bytes>,
@@ -203,7 +212,11 @@ impl HttpBody for Counted {
         mut self: Pin<&mut Self>,
         waker: &mut Waker<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Status>>> {
-        let Self { inner, reader, unencoded, last } = &mut *self;
+        let Self { inner, reader, unencoded, rest, last } = &mut *self;
+        if !rest.is_empty() {
+            reader.unread.lock().since = runtime::now();
+            return Poll::Ready(Some(Ok(Frame::data(next_piece(rest)))));
+        }
         let polled = Pin::new(inner).poll_frame(waker);
         {
             let mut unread = reader.unread.lock();
@@ -214,15 +227,25 @@ impl HttpBody for Counted {
         }
         polled.map_ok(|frame| {
             frame.map_data(|bytes| {
-                // Released first, so that the answer never counts twice.
-                *unencoded = None;
+                // It is released only after the frame counts, or a waiting reader would get the same memory.
+                let _held = unencoded.take();
                 *last = (bytes.len() > UNCOUNTED_BYTES).then(|| bytes.clone());
-                if last.is_some() { reader.count(bytes) } else { bytes }
+                let counted = if last.is_some() { reader.count(bytes) } else { bytes };
+                if counted.len() <= MAX_BATCH_BYTES {
+                    return counted;
+                }
+                *rest = counted;
+                next_piece(rest)
             })
         })
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.is_end_stream()
+        self.rest.is_empty() && self.inner.is_end_stream()
     }
+}
+
+fn next_piece(rest: &mut Bytes) -> Bytes {
+    // An empty remainder could still keep the frame.
+    if rest.len() <= PIECE_BYTES { std::mem::take(rest) } else { rest.split_to(PIECE_BYTES) }
 }

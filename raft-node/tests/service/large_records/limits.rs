@@ -2,6 +2,7 @@
 
 use quorate_proto::{
     admin::v1::Principal,
+    copy::v1::{LogUpdate, MirrorLogs},
     v1::{Effect, ErrorDetail, ErrorKind, Record, RecordBatch, Retention, StoredBatch},
 };
 
@@ -32,6 +33,14 @@ fn copied_batch(value: &str) -> LogCopy {
     let stored = StoredBatch { batch: batch.into(), batch_crc32c, count: 1, ..Default::default() };
     let begin = Some(BeginCopy { label: "test".into(), ..Default::default() });
     LogCopy { begin, batches: vec![stored], ..copy_step() }
+}
+
+/// Sends the same rows and batches as a mirror does.
+async fn mirror(cluster: &Cluster, copy: LogCopy) -> Result<(), Status> {
+    let LogCopy { name, rows, batches, .. } = copy;
+    let logs = vec![LogUpdate { name, rows, batches, ..Default::default() }];
+    let mirror = MirrorLogs { link: "dr".into(), run: 1, sequence: 1, logs, ..Default::default() };
+    send_copy(cluster, CopyRequest { logs: Vec::new(), mirror: Some(mirror) }).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -71,8 +80,8 @@ async fn a_group_below_level_15_keeps_the_limits_of_its_releases() {
     let cases = [
         (appended, "a record of more than 1 MiB needs level 15"),
         (many.map(drop), "8323072 bytes of batches needs level 15"),
-        (copy(&cluster, copied_batch(&large)).await, "a copy of a record of more than 1 MiB"),
-        (copy(&cluster, copied_row(large.len())).await, "more than 1 MiB needs level 15"),
+        (mirror(&cluster, copied_batch(&large)).await, "a copy of a record of more than 1 MiB"),
+        (mirror(&cluster, copied_row(large.len())).await, "more than 1 MiB needs level 15"),
     ];
     for (result, cause) in cases {
         let message = finally_refused(result, ErrorKind::Unsupported).message;
@@ -105,12 +114,13 @@ async fn a_node_with_a_small_setting_starts_and_names_it() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_over_a_quota_or_a_size_limit_is_accepted_or_finally_refused() {
     let (cluster, leader) = closed("").await;
-    cluster.wait_for(leader, "has its level", |now| now.level >= FormatLevel::SERVICE.0).await;
     let mut logs = cluster.logs(leader);
     let rules = [("create,append", "made/*")];
     let slow = Principal { bytes_per_s: Some(1000), ..principal("slow", &rules) };
     let poor = Principal { stored_bytes: Some(1000), ..principal("poor", &rules) };
-    change(&cluster, leader, "root", vec![slow, poor], &[]).await.expect("limits");
+    let set =
+        async || change(&cluster, leader, "root", vec![slow.clone(), poor.clone()], &[]).await;
+    until(TIMEOUT, set).await.expect("the level allows limits");
     let large = noise(0, 2 * MAX_SMALL_RECORD_BYTES);
     let mut append_to_new_log = async |caller: &str, log: &str, retention| {
         let request = CreateLogRequest { name: log.into(), retention, ..Default::default() };

@@ -2,7 +2,7 @@
 
 use quorate_local::usage::peak_resident_bytes;
 use quorate_proto::v1::log_service_client::LogServiceClient;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 use super::*;
 
@@ -28,10 +28,20 @@ enum Call {
     Get,
 }
 
-/// Makes a call on a connection of its own, and takes no more than the first 64 KiB of its answer.
-async fn stall(cluster: &Cluster, call: Call) -> Result<Box<dyn Send>, Status> {
+/// A connection of its own, on which a stream has at most 64 KiB in flight.
+fn connect(cluster: &Cluster) -> Channel {
     let endpoint = Endpoint::from_shared(cluster.url(0)).unwrap();
-    let channel = endpoint.initial_stream_window_size(64 << 10).connect_lazy();
+    endpoint.initial_stream_window_size(64 << 10).connect_lazy()
+}
+
+/// How often the log says that stalled readers were closed. A process says that once a minute.
+fn closings(cluster: &Cluster) -> usize {
+    cluster.log(0).matches("it doesn't read its answers").count()
+}
+
+/// Makes a call, and doesn't read its answer.
+async fn stall(cluster: &Cluster, call: Call) -> Result<Box<dyn Send>, Status> {
+    let channel = connect(cluster);
     let mut logs = LogServiceClient::new(channel.clone());
     Ok(match call {
         Call::Read => Box::new(logs.read(all(LOG, Level::Linearizable)).await?),
@@ -61,16 +71,44 @@ async fn a_hundred_stalled_readers_keep_a_node_below_one_gib() {
     }
     for call in [Call::Read, Call::Tail, Call::SharedTail, Call::Scan, Call::Get] {
         restart(&mut cluster).await;
-        let began = std::time::Instant::now();
-        let stalled = futures::future::join_all((0..READERS).map(|_| stall(&cluster, call))).await;
-        let opened = stalled.iter().filter(|answer| answer.is_ok()).count();
+        let earlier = closings(&cluster);
+        let stalled = futures::future::join_all((0..READERS).map(|_| stall(&cluster, call)));
+        let keep_stalling = async {
+            let _streams = stalled.await;
+            std::future::pending().await
+        };
+        // By then, the budget has been full for seconds.
+        let look = async || (closings(&cluster) > earlier).then_some(()).ok_or("none is closed");
+        tokio::select! {
+            () = keep_stalling => {}
+            ended = until(TIMEOUT, look) => ended.expect("stalled readers make way"),
+        }
         let served = read(&mut cluster.logs(0), all(LOG, Level::Linearizable)).await;
         let peak = peak_mib(&cluster);
-        println!("{call:?}: {peak} MiB with {opened} readers, after {:?}", began.elapsed());
-        assert!(opened > READERS / 2, "{call:?}");
+        println!("{call:?}: {peak} MiB");
         assert!(served.expect("a reader that keeps up is served").0 == values, "{call:?}");
         assert!(peak < 1024, "{call:?}: {peak} MiB");
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hundred_readers_that_keep_up_lose_no_connection() {
+    let mut cluster = Cluster::start(1, "").await;
+    let mut logs = prepare(&cluster).await;
+    put_largest(&mut logs, "a").await;
+    restart(&mut cluster).await;
+    let take = async |number: usize| {
+        let mut logs = LogServiceClient::new(connect(&cluster)).max_decoding_message_size(16 << 20);
+        if number.is_multiple_of(2) {
+            return Ok(logs.get_keys(get(TABLE, "a")).await?.into_inner().rows.len());
+        }
+        let mut stream = logs.read(all(TABLE, Level::Linearizable)).await?.into_inner();
+        Ok::<_, Status>(stream.message().await?.map_or(0, |message| message.batches.len()))
+    };
+    let counts = futures::future::try_join_all((0..READERS).map(&take)).await;
+    assert_eq!(counts.expect("every reader is served"), [1; READERS]);
+    assert_eq!(closings(&cluster), 0);
+    assert!(peak_mib(&cluster) < 1024);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -4,7 +4,7 @@ mod limits;
 mod memory;
 mod slow_line;
 
-use quorate_local::noise;
+use quorate_local::{noise, until};
 use quorate_proto::{
     copy::v1::{
         BeginCopy, CopyRequest, Cut, ExportRequest, FinishCopy, LogChange, LogCopy, Open, Rows,
@@ -24,7 +24,11 @@ use quorate_state_machine::{
 use tonic::Status;
 
 use super::{
-    Logs, all, append, cluster::Cluster, create, part, read, splits, tables::put, visible,
+    Logs, all, append,
+    cluster::{Cluster, TIMEOUT},
+    create, part, read, splits,
+    tables::put,
+    visible,
 };
 
 const LOG: &str = "a";
@@ -78,7 +82,10 @@ fn shared_tail() -> TailManyRequest {
 
 /// Sends one request of a restore to the only node.
 async fn copy(cluster: &Cluster, log: LogCopy) -> Result<(), Status> {
-    let request = CopyRequest { logs: vec![log], mirror: None };
+    send_copy(cluster, CopyRequest { logs: vec![log], mirror: None }).await
+}
+
+async fn send_copy(cluster: &Cluster, request: CopyRequest) -> Result<(), Status> {
     let mut client = CopyServiceClient::new(cluster.channel_for(0, ""));
     let mut answers = client.copy(tokio_stream::iter([request])).await?.into_inner();
     answers.message().await.map(|answer| assert!(answer.is_some(), "a request is answered"))
@@ -250,11 +257,12 @@ async fn the_largest_records_pass_through_a_snapshot_a_split_and_a_restart() {
     let client = splits::sdk(&cluster);
     let at = quorate_client::Endpoint::new(&cluster.url(away)).unwrap();
     let client = client.pinned_to(&at);
-    let found = client.read(&moved).open().await.unwrap().collect().await.unwrap();
+    let ask = async || client.read(&moved).open().await?.collect().await;
+    let found = until(TIMEOUT, ask).await.unwrap();
     assert!(
         found.iter().map(|read| &read.record.value[..]).eq(values.iter().map(String::as_bytes))
     );
     let ask = async || cluster.logs(away).get_keys(get(TABLE, "k")).await;
-    let found = quorate_local::until(super::cluster::TIMEOUT, ask).await.unwrap().into_inner();
+    let found = until(TIMEOUT, ask).await.unwrap().into_inner();
     assert!(is_largest(&found.rows[0], "k"));
 }
