@@ -110,7 +110,7 @@ export function toWire(records: NewRecord | readonly NewRecord[]): (string | obj
 
 function encode(record: unknown): string | object {
   if (typeof record === "string") {
-    return record;
+    return isShorterAsBytes(record) ? field("value", record) : record;
   }
   if (isBytes(record)) {
     return field("value", record);
