@@ -160,8 +160,8 @@ async fn run(client: &Client, command: Command, careless: bool) -> Result<Value>
         Command::Table(command) => tables::run(client, command).await?,
         Command::Copy { log, to } => tables::copy(client, &log, to).await?,
         Command::Lock { log, keep: true } => {
-            // It stays taken until its lease expires.
-            drop(client.lock(&log).acquire().await?);
+            // It is renewed until the runner exits.
+            std::mem::forget(client.lock(&log).acquire().await?);
             json!({})
         }
         Command::Lock { log, keep: false } => {

@@ -64,13 +64,16 @@ class SdkApplication:
         self._trial = trial
         self._name = name
         self._sent = 0
-        log = trial.folder / f"{name}.log"
-        self._producer, self._tail, self._worker = (Runner(log, command, env, cleanup) for _ in range(3))
-        self._call(do="create", log=name)
-        self._call(do="create", log=f"{name}.done")
+        # The tag puts both logs into one group, which the worker's atomic appends need.
+        self._log = f"{{{name}}}.in"
+        self._results = f"{{{name}}}.done"
+        errors = trial.folder / f"{name}.log"
+        self._producer, self._tail, self._worker = (Runner(errors, command, env, cleanup) for _ in range(3))
+        self._call(do="create", log=self._log)
+        self._call(do="create", log=self._results)
         self._call(do="lock", log=name, keep=True)
-        self._tail.begin(do="tail", log=name, count=RECORDS)
-        self._worker.begin(do="consume", log=name, cursor="worker", to=f"{name}.done", until=str(RECORDS - 1))
+        self._tail.begin(do="tail", log=self._log, count=RECORDS)
+        self._worker.begin(do="consume", log=self._log, cursor="worker", to=self._results, until=str(RECORDS - 1))
 
     def _call(self, **command: object) -> None:
         self._producer.begin(**command)
@@ -78,7 +81,7 @@ class SdkApplication:
 
     def _append(self, count: int) -> None:
         records = [str(number) for number in range(self._sent, self._sent + count)]
-        self._call(do="append_each", log=self._name, records=records)
+        self._call(do="append_each", log=self._log, records=records)
         self._sent += count
 
     def step(self) -> None:
@@ -91,7 +94,7 @@ class SdkApplication:
         values = [str(number) for number in range(RECORDS)]
         self._trial.expect(f"{self._name}: the tail has all records", self._tail.answer()["records"] == values, True)
         self._worker.answer()
-        results = cluster.command("read", f"{self._name}.done").splitlines()
+        results = cluster.command("read", self._results).splitlines()
         is_complete = results == [f"{value} done" for value in values]
         self._trial.expect(f"{self._name}: the worker has one result for each", is_complete, True)
         rival = attempt(cluster.programs / "quorate", "lock", self._name, "--wait", "0", "--", "true", env=cluster.env)
