@@ -147,6 +147,8 @@ fn commands_and_services_continue_with_each_new_token_of_their_own() {
         eu.wait("the tail", |_| tail.output().unwrap().contains(&last));
         us.wait("the copy", |us| us.next_offset(LOG) == count.cast_unsigned());
         eu.wait("the archive", |eu| {
+            // The archiver stores a round only if something has changed.
+            producer.append(LOG, NO_ID, &["later"]).unwrap();
             eu.json(&["archive", "status", &archive])["complete_until_ms"].as_u64()
                 >= Some(appended_ms)
         });

@@ -49,6 +49,12 @@ impl Problem {
         }
     }
 
+    /// Whether a stream has only outlived its token. The file has a newer one, which the next stream presents.
+    fn is_replaced_token(&self) -> bool {
+        let Self::Cluster(error) = self else { return false };
+        error.kind() == ErrorKind::NotAuthenticated && error.is_retryable()
+    }
+
     /// Whether it ends an archiver that is running. After a refused credential it goes on, so that
     /// it still reports the exposure and places holds.
     pub(super) fn is_fatal(&self, args: &RunArgs) -> bool {
@@ -177,7 +183,8 @@ impl Trouble {
 
     pub fn failed(&mut self, problem: Problem) {
         self.failures = self.failures.saturating_add(1);
-        let is_expected = self.failures == 1 && problem.is_relocation();
+        let is_expected =
+            problem.is_replaced_token() || (self.failures == 1 && problem.is_relocation());
         if !is_expected && self.step.failed_as(problem.cause(), problem.class()) {
             warn(self.output, &format!("can't {}: {}", self.work, Failure::from(problem)));
         }
@@ -189,13 +196,6 @@ impl Trouble {
     }
 
     pub async fn back_off(&mut self, problem: Problem) {
-        // An export that has outlived its token is no failure. The file has a newer one, which the next export presents.
-        if let Problem::Cluster(error) = &problem
-            && error.kind() == ErrorKind::NotAuthenticated
-            && error.is_retryable()
-        {
-            return;
-        }
         self.failed(problem);
         self.pause().await;
     }
