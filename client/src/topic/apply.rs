@@ -64,8 +64,8 @@ impl Pass {
     }
 }
 
-/// Whether the stored settings delete nothing that the first log still keeps.
-fn keeps_more(topic: &Topic) -> bool {
+/// Whether the topic's settings delete nothing that its `log` still keeps.
+pub(super) fn keeps_more(topic: &Topic) -> bool {
     let real = limits::in_effect(topic);
     // Every negative value is no limit, and becomes the greatest here.
     let limit = |value: i64| value.max(-1).cast_unsigned();

@@ -32,6 +32,15 @@ pub struct Difference {
     pub others: Vec<(u32, i64)>,
 }
 
+impl Difference {
+    /// Without the partitions that already have the value in `wanted`. `None`: no other one differs.
+    pub(super) fn apart_from(mut self, wanted: &Settings) -> Option<Self> {
+        let wanted = value(wanted, self.setting);
+        self.others.retain(|(_, own)| *own != wanted);
+        (!self.others.is_empty()).then_some(self)
+    }
+}
+
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} is {} in partition 0", self.setting, self.first)?;

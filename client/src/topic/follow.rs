@@ -1,10 +1,11 @@
 //! Carrying a change of the cluster's defaults to a topic. Kafka's gateways do this for all topics.
 
 use super::{
-    Defaults, Pending, Topic, TopicError, Topics,
-    apply::{Cause, apply},
+    Defaults, Difference, Pending, Topic, TopicError, Topics,
+    apply::{Cause, apply, keeps_more},
+    cleanup,
     configure::settle,
-    logs,
+    limits, logs,
     permission::Action,
 };
 
@@ -67,13 +68,15 @@ impl Topics {
                 self.check_configurable(&topic).await?;
                 if !topic.applying
                     && (changed.applying || topic.has_own_retention())
-                    && let Some(difference) = self.last_known_differences(&topic).await.first()
+                    && let Some(difference) = self.obstacle(&topic, &changed).await
                 {
                     if self.has_changed(&topic).await? {
                         continue;
                     }
                     return Err(TopicError::Blocked(format!(
-                        "{difference}; give all partitions one value with `quorate topic configure`"
+                        "{difference}; ask the topic's owner to give all partitions one value, with \
+                         --set {}=VALUE in quorate topic configure",
+                        difference.setting
                     )));
                 }
                 if self.dry_run {
@@ -87,5 +90,49 @@ impl Topics {
                 return Ok(());
             }
         })
+    }
+
+    /// A partition's own retention, which following would overwrite. What [`Self::keep_longer`] has set is none.
+    async fn obstacle(&self, topic: &Topic, changed: &Topic) -> Option<Difference> {
+        let differences = self.last_known_differences(topic).await;
+        differences.into_iter().find_map(|difference| difference.apart_from(&changed.settings))
+    }
+
+    /// Gives the other partitions a longer retention of the defaults, while the group of partition 0 is down. `topic`
+    /// comes from a remaining replica and may be outdated, so this shortens nothing. [`Self::follow`] does the rest later.
+    ///
+    /// # Errors
+    /// A partition that is up can't be changed, or the defaults contradict the topic's own settings.
+    pub fn keep_longer<'a>(&'a self, topic: &'a Topic, defaults: &'a Defaults) -> Pending<'a, ()> {
+        Box::pin(async move {
+            if self.dry_run || !topic.is_behind(defaults) {
+                return Ok(());
+            }
+            let changed = &settle(topic, topic.caught_up(defaults))?;
+            logs::for_partitions(1..topic.partitions, |index| async move {
+                match self.keep_longer_in(topic, changed, index).await {
+                    Err(TopicError::Lost { .. }) => Ok(()),
+                    Err(error) if error.is_outage() => Ok(()),
+                    result => result,
+                }
+            })
+            .await
+        })
+    }
+
+    async fn keep_longer_in(
+        &self,
+        topic: &Topic,
+        changed: &Topic,
+        index: u32,
+    ) -> Result<(), TopicError> {
+        let log = self.partition(topic, index).await?;
+        let real = limits::in_effect(&Topic { log: log.clone(), ..topic.clone() });
+        // A partition that keeps less than partition 0 was given a retention of its own.
+        let has_followed = keeps_more(&Topic { settings: real, ..topic.clone() });
+        if has_followed && keeps_more(&Topic { log: log.clone(), ..changed.clone() }) {
+            cleanup::limit(&self.client, changed, &log, false).await?;
+        }
+        Ok(())
     }
 }

@@ -27,12 +27,15 @@ fn a_raised_default_reaches_the_other_groups_at_once_and_the_missing_one_later()
     let admin = &mut Admin(first.connect());
     assert_eq!(admin.alter_defaults(&[("log.retention.ms", SET, "600000")]), Ok(()));
     assert_eq!(admin.create("here", PARTITIONS.cast_signed(), &[]), Ok(()));
-    assert_eq!(admin.create("yonder", 1, &[]), Ok(()));
-    let partitions = (1..PARTITIONS).map(|index| format!("here/{index}"));
+    assert_eq!(admin.create("yonder", PARTITIONS.cast_signed(), &[]), Ok(()));
+    let partitions =
+        (1..PARTITIONS).flat_map(|index| [format!("here/{index}"), format!("yonder/{index}")]);
     let logs: Vec<String> = partitions.chain(["here".to_owned(), "yonder".to_owned()]).collect();
     let (missing, healthy): (Vec<_>, Vec<_>) =
         logs.iter().partition(|log| group_of(&cluster, log) == 2);
     assert!(missing.len() > 1 && healthy.iter().any(|log| *log == "here"), "{missing:?}");
+    assert!(missing.iter().any(|log| *log == "yonder"), "partition 0 is down: {missing:?}");
+    assert!(healthy.iter().any(|log| log.starts_with("yonder/")), "{healthy:?}");
 
     lose_group(&mut cluster);
     let (error, message) =

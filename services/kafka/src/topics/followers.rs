@@ -208,7 +208,8 @@ async fn catch_up(
     defaults: &BrokerSettings,
 ) -> Result<(), Refusal> {
     let is_behind = |topic: &Topic| topic.is_behind(defaults);
-    let found = list(actors.viewer().await?, &Consistency::linearizable(), is_behind).await?;
+    let viewer = actors.viewer().await?;
+    let found = list(viewer, &Consistency::linearizable(), is_behind).await?;
     let source = &home(gateway).with_timeout(STEP_TIMEOUT).topics();
     let followed = for_each(&found.topics, |topic| {
         actors.take(move |topics| async move {
@@ -219,6 +220,15 @@ async fn catch_up(
     });
     let followed = followed.await;
     if !found.missing_groups.is_empty() {
+        // These topics' partitions in other groups must not go on deleting at the old age.
+        let is_stranded =
+            |topic: &Topic| found.missing_groups.contains(&topic.log.group) && is_behind(topic);
+        let survivors = viewer.with_circuit_breaker(false);
+        let stranded = list(&survivors, &Consistency::eventual(), is_stranded).await?.topics;
+        for_each(&stranded, |topic| {
+            actors.take(move |topics| async move { topics.keep_longer(topic, defaults).await })
+        })
+        .await?;
         let message = format!("{} did not answer", name_groups(&found.missing_groups));
         return Err(Refusal::new(ResponseError::RequestTimedOut, message));
     }
