@@ -69,7 +69,7 @@ services:
       # network, and the other for this machine, whose port 9092 leads to it.
       - --kafka=0.0.0.0:9092
       - --advertise=gateway:9092
-      - --kafka-listener=host=0.0.0.0:9094,advertise=127.0.0.1:9092
+      - --kafka-listener=host=0.0.0.0:9094,advertise=${QUORATE_KAFKA_HOST:-127.0.0.1}:9092
       - --metrics=0.0.0.0:7380
     environment:
       QUORATE_ENDPOINTS: *endpoints

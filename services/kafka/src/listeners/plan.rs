@@ -132,27 +132,20 @@ fn check_security(
     Err(Failure::usage(format!("the listener {name} {problem}")).advise(advice))
 }
 
+/// Two listeners may advertise the same address, because a name can lead to another port in each network.
 fn check_distinct(earlier: &Planned, later: &Planned, name: &str) -> Result<(), Failure> {
     let other = match &earlier.name {
         Some(other) => format!("the listener {other}"),
         None => "--kafka".to_owned(),
     };
-    let address = advertised(later);
     let problem = if earlier.name == later.name {
         "is given twice".to_owned()
     } else if overlap(earlier.bind, later.bind) {
         format!("needs another port than {other}")
-    } else if address.is_some() && address == advertised(earlier) {
-        format!("advertises the same address as {other}, so clients can't reach both")
     } else {
         return Ok(());
     };
     Err(Failure::usage(format!("the listener {name} {problem}")))
-}
-
-/// `None` if it is not known before the port is bound, or is missing.
-fn advertised(planned: &Planned) -> Option<Address> {
-    planned.advertise.clone().or_else(|| planned.bind.to_string().parse().ok())
 }
 
 /// The system would report this only when the second socket listens, after the gateway has become a broker.
@@ -209,6 +202,7 @@ mod tests {
             ("TLS +a=0.0.0.0:1,certificate=own,key=k", Optional, Some("own")),
             ("+a=0.0.0.0:1,login=required,certificate=own,key=k,ca=c", Required, Some("own")),
             ("+a=127.0.0.2:9092", Optional, None),
+            ("--advertise gateway:9092 +a=0.0.0.0:1,advertise=gateway:9092", Optional, None),
         ] {
             let named = planned(options).expect(options).swap_remove(1);
             let file = named.files.and_then(|files| files.own).map(|(file, _)| file);
@@ -242,7 +236,6 @@ mod tests {
             ("+a=127.0.0.1:1 +A=127.0.0.1:2", "given twice"),
             ("+a=[::]:9092", "another port than --kafka"),
             ("+a=0.0.0.0:1 +b=127.0.0.1:1", "another port than the listener a"),
-            ("+a=0.0.0.0:1,advertise=127.0.0.1:9092", "the same address as --kafka"),
             (nine.as_str(), "at most 8"),
         ] {
             let refusal = planned(options).expect_err(options);
