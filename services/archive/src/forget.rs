@@ -33,6 +33,15 @@ pub async fn run(args: &ForgetArgs, global: &Global, output: Output) -> Result<E
     let client = sdk::client(global)?;
     // This goes first, or a new log could get a hold after its page was listed.
     let ended = end_standing_holds(&client, &name, &patterns).await;
+    let is_not_allowed = ended.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotAllowed);
+    if is_not_allowed && name == args.archive() {
+        let what = format!(
+            "forgetting {name} by its name needs permissions on all logs; nothing was changed"
+        );
+        return Err(Failure::refused(what).because(ended.err().as_ref()).advise(
+            "give the archive's folder or bucket instead, which needs permissions only on its logs",
+        ));
+    }
     let progress = Progress::counting(output, "logs");
     let (mut holds_removed, mut checked, mut token) = (0, 0, None::<String>);
     let missing = loop {
@@ -113,6 +122,7 @@ async fn remove_hold(client: &Client, log: &str, name: &str) -> Result<bool, Fai
     };
     removed.or_else(|error| match error.kind() {
         ErrorKind::CursorNotFound | ErrorKind::LogNotFound => Ok(false),
+        ErrorKind::NotAllowed => Err(Failure::from(error).at(log)),
         _ => Err(Failure::from(error).at(log).advise("other holds may remain; run this again")),
     })
 }

@@ -115,6 +115,10 @@ impl Detail {
         matches!(&self.added.reason, Some(ErrorReason::MissingLog(log)) if log == name)
     }
 
+    pub(crate) fn reason(&self) -> Option<&ErrorReason> {
+        self.added.reason.as_ref()
+    }
+
     /// For a failure that no node reported.
     #[must_use]
     pub fn of(exit: Exit) -> Self {

@@ -16,7 +16,7 @@ pub fn add(
     // An earlier release would store the login as a token that nobody has.
     if !logins.is_empty() && !table.allows_logins {
         return Err(Failure::refused("a login needs format level 15; nothing was changed")
-            .advise("upgrade all nodes; quorate upgrade status shows what is missing"));
+            .advise("upgrade all nodes; if one has upgrade.hold, run quorate upgrade finish"));
     }
     for login in logins {
         principal.add_login(login.resolve(&table.issuers)?, Login::NEVER_EXPIRES);

@@ -17,6 +17,33 @@ use crate::args::TopicCommand;
 /// # Errors
 /// The cluster refuses it, or the answer lacks partitions.
 pub async fn run(command: &TopicCommand, global: &Global, output: Output) -> Result<(), Failure> {
+    let done = dispatch(command, global, output).await;
+    done.map_err(|failure| match topic_of(command) {
+        Some(topic) => failure.for_topic(topic),
+        None => failure,
+    })
+}
+
+fn topic_of(command: &TopicCommand) -> Option<&str> {
+    match command {
+        TopicCommand::List { .. } => None,
+        TopicCommand::Produce(args) => Some(&args.topic),
+        TopicCommand::Consume(args) => Some(&args.log),
+        TopicCommand::Read(args) => Some(&args.records.topic),
+        TopicCommand::Tail(args) => Some(&args.records.topic),
+        TopicCommand::Scan(args) => Some(&args.topic),
+        TopicCommand::Rewind(args) => Some(&args.topic),
+        TopicCommand::Create { name, .. }
+        | TopicCommand::Describe { name }
+        | TopicCommand::Lag { name, .. }
+        | TopicCommand::Grow { name, .. }
+        | TopicCommand::Configure { name, .. }
+        | TopicCommand::Delete { name, .. }
+        | TopicCommand::Recreate { name, .. } => Some(name),
+    }
+}
+
+async fn dispatch(command: &TopicCommand, global: &Global, output: Output) -> Result<(), Failure> {
     let client = &sdk::client(global)?;
     match command {
         TopicCommand::Create { name, partitions, if_absent, with_defaults, settings } => {

@@ -71,6 +71,29 @@ fn an_archiver_that_sees_a_part_says_so_until_its_archive_is_extended() {
 }
 
 #[test]
+fn the_hint_of_a_command_about_a_topic_names_the_rule_for_all_partitions() {
+    let site = secured('a', "--allow view:t/#");
+    site.ok(&words("topic create t --partitions 3"));
+    let rewind = "topic rewind t c --to oldest";
+    has(&exits(&site, rewind, 1), "--allow 'configure:t/#' service");
+    site.ok(&words("access add service --allow configure:t/#"));
+    exits(&site, rewind, 0);
+}
+
+#[test]
+fn a_tenant_removes_no_hold_by_an_archives_name() {
+    let site = secured('a', "--allow read,configure:team/*");
+    site.ok(&words("log create team/l --max-records 2"));
+    let store = site.path("archive");
+    site.ok(&["archive", "run", "--once", "--to", store.to_str().expect("UTF-8")]);
+    let cursors = site.ok(&words("cursor list team/l"));
+    let name =
+        cursors.split_whitespace().find(|word| word.starts_with("_archive.")).expect("a hold");
+    has(&exits(&site, &format!("archive forget {name}"), 1), "nothing was changed");
+    has(&site.ok(&words("cursor list team/l")), name);
+}
+
+#[test]
 fn no_link_is_created_by_a_principal_that_may_replicate_only_a_part() {
     let eu = secured('a', "--allow replicate:t --allow read,operate:*");
     let us = Site::with_groups(1);

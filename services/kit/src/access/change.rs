@@ -200,7 +200,7 @@ impl Access {
                             let what = "no certificate was revoked: that needs format level 14, \
                                         and the leader runs a release before 0.9.0";
                             return Err(Failure::refused(what).advise(
-                                "upgrade all nodes; quorate upgrade status shows what is missing",
+                                "upgrade all nodes; if one has upgrade.hold, run quorate upgrade finish",
                             ));
                         }
                         // A node before 0.9.0 reports a missing group like this.

@@ -1,6 +1,7 @@
 //! The SDK's errors as messages for people, with advice on what to do.
 
 use quorate_client::{ConnectionFailure, Effect, Error, ErrorKind, ErrorReason, topic::TopicError};
+use quorate_proto::topics::split_name;
 
 use super::{plain, short};
 use crate::{
@@ -86,6 +87,22 @@ fn connection_advice(failure: ConnectionFailure) -> Option<&'static str> {
 /// The advice for a principal that lacks a rule.
 pub fn advice_to_allow(principal: &str, rule: &str) -> String {
     format!("{ALLOW} --allow {} {}", shell::word(rule), shell::operand(principal))
+}
+
+impl Failure {
+    /// If a rule for one of the topic's partitions is missing, advises the rule for all of them.
+    #[must_use]
+    pub fn for_topic(self, topic: &str) -> Self {
+        let Some(ErrorReason::MissingRule { principal, rule }) = self.detail.reason() else {
+            return self;
+        };
+        let Some((action, log)) = rule.split_once(':') else { return self };
+        if log != topic && split_name(log).is_none_or(|(owner, _)| owner != topic) {
+            return self;
+        }
+        let advice = advice_to_allow(principal, &format!("{action}:{topic}/#"));
+        self.advise(advice)
+    }
 }
 
 fn advice_when_full(reason: Option<&ErrorReason>) -> String {

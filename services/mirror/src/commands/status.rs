@@ -167,8 +167,9 @@ fn outage(link: &Link, missing: &[u32]) -> Option<String> {
 fn attention(link: &Link, groups: u32, from: &str) -> Option<String> {
     let (name, max_age, max_loss) =
         (shell::word(&link.name), link.limits.max_age_ms, link.limits.max_loss_ms);
-    let runner =
-        format!("Check that quorate mirror run {name} is running, and reaches both sites.");
+    let runner = format!(
+        "Check that quorate mirror run {name} --from {from} is running, and reaches both sites."
+    );
     let promote = target::command(Destructive::MirrorPromote, &format!("{name} --force"));
     let rejoin = target::command(
         Destructive::MirrorRejoin,
