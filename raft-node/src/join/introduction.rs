@@ -35,6 +35,9 @@ const CLOSE: Duration = Duration::from_secs(2);
 const CLIENT_SERVICES: [&str; 3] =
     ["quorate.v1.LogService", "quorate.admin.v1.AdminService", "quorate.copy.v1.CopyService"];
 
+/// `quorate member replace`, also of earlier releases, recognizes a waiting node by UNIMPLEMENTED for this call.
+const STATUS_ROUTE: &str = "/quorate.admin.v1.AdminService/Status";
+
 /// The open ports.
 pub(crate) struct Introduction {
     vitals: Arc<Vitals>,
@@ -124,6 +127,10 @@ fn serve(
     for service in CLIENT_SERVICES {
         routes = routes.route(&format!("/{service}/{{method}}"), not_yet.clone());
     }
+    let no_status = || async {
+        Status::unimplemented("this node waits to join").into_http::<axum::body::Body>()
+    };
+    routes = routes.route(STATUS_ROUTE, axum::routing::post(no_status));
     Ok(runtime::spawn(async move {
         let served = Server::builder()
             .add_routes(routes.into())

@@ -282,7 +282,7 @@ async fn nobody_creates_a_cluster_while_a_listed_node_is_missing() {
         let client = client.request_timeout(std::time::Duration::from_millis(500)).build().unwrap();
         let refused = client.create_log("l", true).await.expect_err("no cluster");
         assert!(refused.is_retryable(), "a client tries other nodes after: {refused}");
-        let refused = client.admin(&client.endpoints()[0]).status().await.expect_err("no cluster");
+        let refused = client.who_am_i().await.expect_err("no cluster");
         assert!(refused.is_retryable(), "a service waits for its cluster after: {refused}");
     }
     let all = [0, 1, 2].map(|n| nodes.start(n));

@@ -111,10 +111,13 @@ impl Cause {
     }
 
     /// Whether `symptom` may merely be a result of this cause. A node ends the connection of a bad
-    /// certificate, and the SDK makes no call without its token file.
+    /// certificate, and the SDK keeps its old token while the file is unusable.
     pub(super) fn explains(self, symptom: Self) -> bool {
         match self {
-            Self::CredentialFile => symptom == Self::Other,
+            Self::CredentialFile => matches!(
+                symptom,
+                Self::Other | Self::ClusterCredentials | Self::OtherSiteCredentials
+            ),
             Self::CertificateExpired => symptom.is_outage(),
             Self::ClusterCredentials => symptom == Self::ClusterUnreachable,
             Self::OtherSiteCredentials => symptom == Self::OtherSiteUnreachable,
