@@ -87,12 +87,13 @@ func describeSettings(ctx context.Context, client *kgo.Client, topic string) ([]
 	return response.Resources[0].Configs, kerr.ErrorForCode(response.Resources[0].ErrorCode)
 }
 
-// Returns the settings that the topic has been given.
+// Returns the settings that the topic has been given, or has inherited from the cluster's defaults.
 func settings(ctx context.Context, client *kgo.Client, c command) (answer, error) {
 	all, err := describeSettings(ctx, client, c.Log)
 	values := map[string]*string{}
 	for _, setting := range all {
-		if setting.Source == kmsg.ConfigSourceDynamicTopicConfig {
+		isInherited := setting.Source == kmsg.ConfigSourceDynamicDefaultBrokerConfig
+		if isInherited || setting.Source == kmsg.ConfigSourceDynamicTopicConfig {
 			values[setting.Name] = setting.Value
 		}
 	}
