@@ -18,7 +18,10 @@ fn quoted(line: &str) -> impl Iterator<Item = &str> {
     line.split('`').skip(1).step_by(2)
 }
 
-/// `file` → `test`, `test` as in `docs/guarantees.md`.
+/// The page that names the tests of each guarantee.
+const GUARANTEE_TESTS: &str = "docs/internals/guarantee-tests.md";
+
+/// `file` → `test`, `test` as in [`GUARANTEE_TESTS`].
 fn named_tests(text: &str) -> Vec<(String, String)> {
     let mut named = Vec::new();
     for line in text.lines() {
@@ -36,7 +39,7 @@ fn named_tests(text: &str) -> Vec<(String, String)> {
 
 #[test]
 fn every_test_that_a_guarantee_names_exists() {
-    let text = fs::read_to_string(root().join("docs/guarantees.md")).unwrap();
+    let text = fs::read_to_string(root().join(GUARANTEE_TESTS)).unwrap();
     let named = named_tests(&text);
     assert!(named.len() > 40, "the page is not parsed correctly: {named:?}");
     let missing: Vec<_> = named
@@ -46,7 +49,7 @@ fn every_test_that_a_guarantee_names_exists() {
             !source.contains(&format!("fn {test}("))
         })
         .collect();
-    assert!(missing.is_empty(), "docs/guarantees.md names tests that don't exist: {missing:#?}");
+    assert!(missing.is_empty(), "{GUARANTEE_TESTS} names tests that don't exist: {missing:#?}");
     let unproven: Vec<_> = text
         .split("\n## ")
         .skip(1)
@@ -54,6 +57,15 @@ fn every_test_that_a_guarantee_names_exists() {
         .map(|section| section.lines().next().unwrap_or_default())
         .collect();
     assert!(unproven.is_empty(), "guarantees without a test: {unproven:?}");
+}
+
+#[test]
+fn every_guarantee_has_a_list_of_tests() {
+    let headings = |page: &str| -> Vec<String> {
+        let text = fs::read_to_string(root().join(page)).unwrap();
+        text.lines().filter(|line| line.starts_with("## ")).map(str::to_owned).collect()
+    };
+    assert_eq!(headings("docs/guarantees.md"), headings(GUARANTEE_TESTS));
 }
 
 /// All pages of the manual, and those next to the code.
