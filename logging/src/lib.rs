@@ -1,10 +1,14 @@
-//! Log output that never blocks a node or a service.
+//! Log output that never blocks a node or a service, or fills its disk.
 //!
 //! A write to stderr waits while its reader hangs, as a container's log driver does when its server
 //! is down. So a server puts its lines into a bounded `queue`, and a separate thread writes them.
 //! Commands start no queue, and write directly.
+//!
+//! `repeats` decides which lines are left out, and `events` applies that to all of `tracing`.
 
+mod events;
 mod queue;
+mod repeats;
 
 use std::{
     io::{self, Write},
@@ -12,6 +16,10 @@ use std::{
 };
 
 use self::queue::Queue;
+pub use self::{
+    events::{Limits, WithoutRepeats},
+    repeats::{REMIND_EVERY, Rate, Repeats, Verdict},
+};
 
 static STDERR: OnceLock<Arc<Queue>> = OnceLock::new();
 static STDOUT: OnceLock<Arc<Queue>> = OnceLock::new();

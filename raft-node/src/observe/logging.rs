@@ -5,10 +5,8 @@
 //! separated by commas (`info,quorate_raft_node::peer=debug`). Libraries log at `warn` and above
 //! unless they are named: openraft alone writes several lines for each entry at `debug`.
 //!
-//! A line that repeats is written once a minute (`repeats`). No caller waits for stderr
+//! A line that repeats is written once a minute, and no caller waits for stderr
 //! ([`quorate_logging`]).
-
-mod repeats;
 
 use std::{
     env,
@@ -18,11 +16,11 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_logging::Stream;
+use quorate_logging::{Limits, Rate, Stream, WithoutRepeats};
 use serde::{Deserialize, Serialize};
 use tracing_subscriber::{EnvFilter, filter::LevelFilter, fmt, fmt::format::JsonFields};
 
-use self::repeats::WithoutRepeats;
+use crate::runtime;
 
 /// Overrides `log_output.level`.
 pub const ENVIRONMENT: &str = "QUORATE_LOG";
@@ -91,16 +89,18 @@ pub fn start(format: Format, level: &str) -> Result<(), LoggingError> {
         // A failed write to stderr would be reported on stderr, and that panics: a closed pipe must
         // not end the node.
         .log_internal_errors(false);
+    let now = || runtime::now().into_std();
+    let limits = Limits { rate: Rate::NODE, now, exempt_target: None };
     let started = match format {
         Format::Text => {
             let text = fmt::format().with_ansi(colours());
-            lines.with_ansi(colours()).event_format(WithoutRepeats::new(text, format)).try_init()
+            lines.with_ansi(colours()).event_format(WithoutRepeats::text(text, limits)).try_init()
         }
         Format::Json => {
             let json = fmt::format().json().flatten_event(true).with_span_list(false);
             lines
                 .fmt_fields(JsonFields::new())
-                .event_format(WithoutRepeats::new(json, format))
+                .event_format(WithoutRepeats::json(json, limits))
                 .try_init()
         }
     };

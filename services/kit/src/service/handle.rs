@@ -12,22 +12,23 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use quorate_logging::{REMIND_EVERY, Rate, Repeats, Verdict};
 use tokio::{
     net::{TcpListener, TcpStream},
     time,
 };
 
 use super::{
-    Cause, Metrics, Series, Step,
-    repeats::{REMIND_EVERY, Repeats, TOO_MANY, Verdict},
-    runtime::Process,
-    stop::Phase,
+    Cause, Metrics, Series, Step, presence::Shortfalls, runtime::Process, step::Work, stop::Phase,
     table,
 };
 use crate::{exit::Failure, output::units};
 
 /// The pause when no connection can be accepted, mostly because too many files are open.
 pub(super) const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+
+/// Follows the last line that the rate allows.
+const TOO_MANY: &str = "too many messages: the next ones are left out for a few seconds";
 
 /// A value of the label `service`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,9 +66,10 @@ struct State {
     process: Arc<Process>,
     ready: AtomicBool,
     /// How many steps are failing for each cause.
-    failing: Mutex<BTreeMap<Cause, usize>>,
+    failing: Mutex<BTreeMap<(Cause, Work), usize>>,
     repeats: Mutex<Repeats>,
     last_progress: Series,
+    shortfalls: Shortfalls,
 }
 
 impl Service {
@@ -88,8 +90,9 @@ impl Service {
             process,
             ready: AtomicBool::new(false),
             failing: Mutex::default(),
-            repeats: Mutex::new(Repeats::new(REMIND_EVERY)),
+            repeats: Mutex::new(Repeats::new(Rate::SERVICE, REMIND_EVERY)),
             last_progress,
+            shortfalls: Shortfalls::default(),
         }))
     }
 
@@ -101,6 +104,10 @@ impl Service {
 
     pub(super) fn process(&self) -> &Process {
         &self.0.process
+    }
+
+    pub(super) fn shortfalls(&self) -> &Shortfalls {
+        &self.0.shortfalls
     }
 
     /// The metrics of the process.
@@ -152,22 +159,33 @@ impl Service {
     /// Begins to track a kind of work that is repeated.
     #[must_use]
     pub fn step(&self) -> Step {
-        Step::new(self.clone(), true)
+        Step::new(self.clone(), Work::Essential)
+    }
+
+    /// The same for the certificate of a listener.
+    pub(super) fn listener_step(&self) -> Step {
+        Step::new(self.clone(), Work::Listening)
     }
 
     /// The same for work that the service can do without. Its failures are logged and counted, but
     /// are not a problem of the service.
     #[must_use]
     pub fn optional_step(&self) -> Step {
-        Step::new(self.clone(), false)
+        Step::new(self.clone(), Work::Optional)
     }
 
     /// Why steps are failing at the moment, without the causes that follow from another one.
     #[must_use]
     pub fn causes(&self) -> Vec<Cause> {
         let failing = self.0.failing.lock();
-        let all = || failing.iter().filter(|(_, steps)| **steps > 0).map(|(cause, _)| *cause);
-        all().filter(|symptom| !all().any(|cause| cause.explains(*symptom))).collect()
+        let all = || failing.iter().filter(|(_, steps)| **steps > 0).map(|(failure, _)| *failure);
+        let is_explained = |symptom: &Cause| {
+            all().any(|(cause, work)| work == Work::Essential && cause.explains(*symptom))
+        };
+        let mut causes: Vec<Cause> = all().map(|(cause, _)| cause).collect();
+        causes.dedup();
+        causes.retain(|cause| !is_explained(cause));
+        causes
     }
 
     pub(super) fn count_failure(&self, cause: Cause) {
@@ -175,11 +193,11 @@ impl Service {
     }
 
     /// Notes that a step which failed for the cause `old` fails for `new`.
-    pub(super) fn exchange_cause(&self, old: Option<Cause>, new: Option<Cause>) {
+    pub(super) fn exchange_cause(&self, work: Work, old: Option<Cause>, new: Option<Cause>) {
         let mut failing = self.0.failing.lock();
         for (cause, change) in [(new, 1), (old, -1)] {
             let Some(cause) = cause else { continue };
-            let steps = failing.entry(cause).or_default();
+            let steps = failing.entry((cause, work)).or_default();
             *steps = steps.checked_add_signed(change).expect("a step withdraws only its own cause");
         }
     }

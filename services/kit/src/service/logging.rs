@@ -6,33 +6,23 @@
 
 use std::{
     backtrace::{Backtrace, BacktraceStatus},
-    collections::HashMap,
-    fmt::Debug,
     panic,
     sync::OnceLock,
     thread,
     time::Instant,
 };
 
-use parking_lot::Mutex;
-use quorate_logging::Stream;
-use tracing::{
-    Event, Level, Subscriber,
-    callsite::Identifier,
-    field::{Field, Visit},
-};
+use quorate_logging::{Limits, Rate, Stream, WithoutRepeats};
+use tracing::Level;
 use tracing_subscriber::{
     Layer,
     filter::{LevelFilter, Targets},
     fmt,
-    layer::{Context, SubscriberExt as _},
+    layer::SubscriberExt as _,
     util::SubscriberInitExt as _,
 };
 
-use super::{
-    LogFormat, ServiceArgs,
-    repeats::{REMIND_EVERY, Repeats, Verdict},
-};
+use super::{LogFormat, ServiceArgs};
 use crate::{exit::Failure, output::Output};
 
 /// The target of a service's own lines. The names of all our crates begin with it.
@@ -48,12 +38,20 @@ pub(super) fn start(args: &ServiceArgs, output: Output) -> Result<(), Failure> {
     let is_json = args.log_format.map_or(output.is_json(), |format| format == LogFormat::Json);
     // A failed write to stderr would be reported on stderr, and that panics.
     let lines = fmt::layer().with_writer(|| Stream::Stderr).log_internal_errors(false);
+    // The service's own lines have passed `Service::report` or a `Step`.
+    let limits = Limits { rate: Rate::SERVICE, now: Instant::now, exempt_target: Some(OWN) };
     let lines = match is_json {
-        true => lines.json().flatten_event(true).with_span_list(false).boxed(),
-        false => lines.with_ansi(output.color_stderr).boxed(),
+        true => {
+            let lines = lines.json().flatten_event(true).with_span_list(false);
+            lines.map_event_format(|json| WithoutRepeats::json(json, limits)).boxed()
+        }
+        false => {
+            let text = fmt::format().with_ansi(output.color_stderr);
+            let lines = lines.with_ansi(output.color_stderr);
+            lines.event_format(WithoutRepeats::text(text, limits)).boxed()
+        }
     };
-    let subscriber =
-        tracing_subscriber::registry().with(lines).with(WithoutRepeats::default()).with(filter);
+    let subscriber = tracing_subscriber::registry().with(lines).with(filter);
     subscriber.try_init().map_err(|why| Failure::refused(format!("can't start logging: {why}")))?;
     OWN_FORMAT.get_or_init(|| args.log_format.unwrap_or(LogFormat::Text));
     Ok(())
@@ -126,33 +124,4 @@ pub(super) fn filter(text: &str) -> Result<Targets, String> {
         general.ok_or("it has no level for all other modules; begin with one, such as info")?;
     let targets = Targets::new().with_default(general.min(LevelFilter::WARN));
     Ok(targets.with_target(OWN, general).with_targets(modules))
-}
-
-/// Leaves out repeated events, separately for each place in the code. It passes the service's own
-/// lines, which have been through this already, and events of the levels `debug` and `trace`.
-#[derive(Default)]
-struct WithoutRepeats(Mutex<HashMap<Identifier, Repeats>>);
-
-impl<S: Subscriber> Layer<S> for WithoutRepeats {
-    fn event_enabled(&self, event: &Event<'_>, _: Context<'_, S>) -> bool {
-        let metadata = event.metadata();
-        if metadata.target() == OWN || *metadata.level() > Level::INFO {
-            return true;
-        }
-        let mut fields = Fields::default();
-        event.record(&mut fields);
-        let mut places = self.0.lock();
-        let place = places.entry(metadata.callsite()).or_insert_with(|| Repeats::new(REMIND_EVERY));
-        place.admit(fields.0, Instant::now()) != Verdict::LeaveOut
-    }
-}
-
-/// The values of an event.
-#[derive(Default)]
-struct Fields(Vec<String>);
-
-impl Visit for Fields {
-    fn record_debug(&mut self, _: &Field, value: &dyn Debug) {
-        self.0.push(format!("{value:?}"));
-    }
 }

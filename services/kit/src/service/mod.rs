@@ -12,7 +12,7 @@
 //! | `credentials` | the periodic check of the credentials and of the cluster |
 //! | `certificate` | the certificate that a gateway presents to its clients |
 //! | `handshake` | whether a wrong authority file is the cause of an outage |
-//! | `logging`, `repeats` | the `tracing` subscriber; leaving out repeated lines |
+//! | `logging` | the `tracing` subscriber |
 //! | `table`, `metrics` | how metrics are declared; their values and the text of a scrape |
 //! | `presence` | the entry on the status page |
 //! | `endpoint` | `/metrics`, `/livez` and `/readyz` |
@@ -27,7 +27,6 @@ mod handshake;
 pub(crate) mod logging;
 mod metrics;
 mod presence;
-mod repeats;
 mod runtime;
 mod step;
 mod stop;

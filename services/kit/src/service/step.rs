@@ -2,24 +2,34 @@
 
 use std::time::{Duration, Instant};
 
-use super::{
-    Cause, Service,
-    repeats::{Repeats, Verdict},
-};
+use quorate_logging::{Rate, Repeats, Verdict};
+
+use super::{Cause, Service};
+
+/// What a step's failure means for its service.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Work {
+    /// It is a problem, and may be the reason for others.
+    Essential,
+    /// It is a problem, but never the reason why the service's own calls fail.
+    Listening,
+    /// It is only logged and counted.
+    Optional,
+}
 
 /// The outcomes of one kind of work. From a failure until the next success, the cause shows in
 /// `quorate_service_problem`. Dropping the step withdraws the cause.
 #[derive(Debug)]
 pub struct Step {
     service: Service,
-    is_essential: bool,
+    work: Work,
     cause: Option<Cause>,
     repeats: Repeats,
 }
 
 impl Step {
-    pub(super) fn new(service: Service, is_essential: bool) -> Self {
-        Self { service, is_essential, cause: None, repeats: Repeats::new(Duration::MAX) }
+    pub(super) fn new(service: Service, work: Work) -> Self {
+        Self { service, work, cause: None, repeats: Repeats::new(Rate::SERVICE, Duration::MAX) }
     }
 
     /// Notes a failure. Returns whether to log it: each cause is logged once, until the step
@@ -43,8 +53,8 @@ impl Step {
     }
 
     fn change_to(&mut self, cause: Option<Cause>) {
-        if self.is_essential && self.cause != cause {
-            self.service.exchange_cause(self.cause, cause);
+        if self.work != Work::Optional && self.cause != cause {
+            self.service.exchange_cause(self.work, self.cause, cause);
             self.cause = cause;
         }
     }

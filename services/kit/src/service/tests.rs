@@ -1,15 +1,11 @@
 //! The parts of the runtime that need no cluster. `cluster/tests/cli/services` has the others.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use proptest::{prelude::*, test_runner::RngSeed};
 use tracing::Level;
 
-use super::{
-    Cause, Metrics, Probe, Runtime, ServiceKind, logging,
-    metrics::MAX_SERIES,
-    repeats::{LINES_PER_PERIOD, PERIOD, REMIND_EVERY, Repeats, Verdict},
-};
+use super::{Cause, Metrics, Probe, Runtime, ServiceKind, logging, metrics::MAX_SERIES};
 use crate::output::{Color, Format, Output};
 
 crate::metrics! {
@@ -64,6 +60,21 @@ fn a_bad_credential_hides_the_outage_that_it_looks_like() {
 }
 
 #[test]
+fn a_listeners_certificate_hides_no_failure_of_the_services_own_calls() {
+    let runtime = runtime();
+    let service = runtime.service(ServiceKind::Kafka);
+    let mut listener = service.listener_step();
+    let mut lease = service.step();
+    listener.failed(Cause::CredentialFile);
+    lease.failed(Cause::ClusterCredentials);
+    assert_eq!(service.causes(), [Cause::CredentialFile, Cause::ClusterCredentials]);
+
+    let mut own_files = service.step();
+    own_files.failed(Cause::CredentialFile);
+    assert_eq!(service.causes(), [Cause::CredentialFile]);
+}
+
+#[test]
 fn a_process_is_ready_when_all_of_its_services_are() {
     let runtime = runtime();
     let services = [runtime.service(ServiceKind::Http), runtime.service(ServiceKind::Kafka)];
@@ -76,23 +87,6 @@ fn a_process_is_ready_when_all_of_its_services_are() {
     assert_eq!(Probe::Live.answer(&services).status(), 200);
     services[1].set_ready(true);
     assert_eq!(Probe::Ready.answer(&services).status(), 200);
-}
-
-#[test]
-fn a_repeated_line_is_written_once_a_minute_and_different_ones_at_a_limited_rate() {
-    let start = Instant::now();
-    let mut repeats = Repeats::new(REMIND_EVERY);
-    let is_written = |second: &u64| {
-        repeats.admit("same", start + Duration::from_secs(*second)) == Verdict::Write
-    };
-    assert_eq!((0..130).filter(is_written).collect::<Vec<_>>(), [0, 60, 120]);
-
-    let mut repeats = Repeats::new(REMIND_EVERY);
-    let verdicts: Vec<Verdict> = (0..1000).map(|line| repeats.admit(line, start)).collect();
-    let written = verdicts.iter().filter(|verdict| **verdict != Verdict::LeaveOut).count();
-    assert_eq!(written, LINES_PER_PERIOD as usize);
-    assert_eq!(verdicts[written - 1], Verdict::WriteLast);
-    assert_eq!(repeats.admit(999, start + PERIOD), Verdict::Write, "it was never written");
 }
 
 #[test]
