@@ -1,6 +1,10 @@
 //! The values of a process's metrics, and the text of a scrape.
 //!
 //! The text has Prometheus's own format (version 0.0.4), which every scraper accepts.
+//!
+//! The node's library, `prometheus-client`, can't write this text. It writes only OpenMetrics, with
+//! the bucket `le="1"` as `le="1.0"`, which Prometheus 2 stores as another series. It also doesn't
+//! escape label values, and clients choose some of these.
 
 use std::{
     collections::BTreeMap,
