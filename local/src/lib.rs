@@ -14,6 +14,7 @@
 //! - [`scratch`]: a folder in memory for the data of tests.
 //! - [`noise()`]: values that are stored uncompressed.
 //! - [`skip()`]: reports a test that this machine can't run.
+//! - [`http`]: one request to the HTTP port of a node or a service.
 //! - [`usage`], [`metrics`]: what the kernel and the node itself report.
 //!
 //! Used by `quorate dev`, by `quorate bench`, which starts other systems in the same way, by the tests of
@@ -23,6 +24,7 @@ pub mod builder;
 pub mod config;
 mod deadline;
 pub mod forward;
+pub mod http;
 pub mod issuer;
 pub mod metrics;
 mod noise;

@@ -2,13 +2,15 @@
 
 use std::{collections::HashMap, io, time::Duration};
 
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::net::TcpStream;
+
+use crate::http;
 
 /// A node that has not answered after this time is too busy to be asked.
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Far more than any page of a node.
+const MAX_ANSWER_BYTES: usize = 256 << 20;
 
 /// Every sample of one scrape, by its name with its labels: `quorate_raft_term{group="0"}`.
 #[derive(Clone, Debug, Default)]
@@ -58,20 +60,15 @@ impl Metrics {
 /// # Errors
 /// Nobody answers, or not in HTTP.
 pub async fn get(address: &str, path: &str) -> io::Result<(u16, String)> {
-    let mut stream = TcpStream::connect(address).await?;
-    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n");
-    stream.write_all(request.as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).await?;
-    let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
-    match (status, answer.split_once("\r\n\r\n")) {
-        (Some(status), Some((_, body))) => Ok((status, body.to_owned())),
-        _ => Err(io::Error::other(format!("an answer that is not HTTP: {answer:?}"))),
-    }
+    let stream = TcpStream::connect(address).await?;
+    let answer = http::get(stream, address, path, MAX_ANSWER_BYTES).await;
+    answer.map(|answer| (answer.status, answer.body)).map_err(io::Error::other)
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
     use super::*;
 
     #[test]

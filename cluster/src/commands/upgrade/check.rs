@@ -139,14 +139,10 @@ fn addresses(args: &UpgradeCheckArgs, global: &Global) -> Result<BTreeSet<Addres
 }
 
 async fn ask(addresses: &BTreeSet<Address>, tls: Option<&Arc<ClientConfig>>) -> Answers {
-    let readings = addresses.iter().map(|address| {
-        let address = address.clone();
-        let tls = tls.cloned();
-        tokio::task::spawn_blocking(move || page::read(&address, tls))
-    });
+    let readings = addresses.iter().map(|address| page::read(address, tls.cloned()));
     let mut answers = Answers::default();
     for (address, reading) in addresses.iter().zip(join_all(readings).await) {
-        match reading.expect("invariant: reading a page doesn't panic") {
+        match reading {
             Ok(page) => answers.pages.push(page),
             Err(why) => answers.failures.push(format!("{address}: {why}")),
         }

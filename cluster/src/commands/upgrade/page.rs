@@ -3,24 +3,22 @@
 //! The call `Status` has the same facts, but a secured cluster shows them only to a principal. The page needs none, so
 //! the check also works where no credentials were ever set up for it.
 
-use std::{
-    collections::BTreeMap,
-    fmt,
-    io::{self, Read, Write},
-    net::{TcpStream, ToSocketAddrs},
-    path::Path,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeMap, fmt, io, path::Path, sync::Arc, time::Duration};
 
 use quorate_kit::exit::Failure;
+use quorate_local::http::{self, Answer};
 use quorate_tls::{
     UnixTime,
     material::{Files, Material},
     session::{self, Oldest, Protocol, Wanted},
 };
-use rustls::{ClientConfig, ClientConnection, StreamOwned, pki_types::ServerName};
+use rustls::{ClientConfig, pki_types::ServerName};
 use serde::Deserialize;
+use tokio::{
+    net::{TcpStream, lookup_host},
+    time::timeout,
+};
+use tokio_rustls::TlsConnector;
 
 /// The HTTP port of the packages and the chart.
 const USUAL_PORT: u16 = 7301;
@@ -160,84 +158,54 @@ pub fn trusting(authorities: &Path) -> Result<Arc<ClientConfig>, Failure> {
     config.map(Arc::new).map_err(|why| Failure::refused(format!("can't set up TLS: {why}")))
 }
 
-/// Reads a page, and blocks meanwhile. `tls` must be given if the address uses TLS.
-pub fn read(address: &Address, tls: Option<Arc<ClientConfig>>) -> io::Result<Overview> {
-    let stream = connect(address)?;
-    let answer = if address.uses_tls {
-        let config = tls.expect("invariant: an address uses TLS only if there is an authority");
-        let name =
-            ServerName::try_from(address.bare_host().to_owned()).map_err(io::Error::other)?;
-        let session = ClientConnection::new(config, name).map_err(io::Error::other)?;
-        exchange(StreamOwned::new(session, stream), address)?
-    } else {
-        exchange(stream, address)?
-    };
-    parse(&answer)
+/// Reads a page. `tls` must be given if the address uses TLS.
+pub async fn read(address: &Address, tls: Option<Arc<ClientConfig>>) -> io::Result<Overview> {
+    let stream = connect(address).await?;
+    match timeout(ANSWER_TIMEOUT, ask(stream, address, tls)).await {
+        Ok(Ok(answer)) => parse(&answer),
+        Ok(Err(why @ http::Error::NotHttp)) => Err(io::Error::other(format!(
+            "{why}; is this the node's HTTP port, and does it need --ca?"
+        ))),
+        Ok(Err(why)) => Err(io::Error::other(why)),
+        Err(_) => Err(io::Error::other(format!("no answer within {ANSWER_TIMEOUT:?}"))),
+    }
 }
 
-fn connect(address: &Address) -> io::Result<TcpStream> {
+async fn connect(address: &Address) -> io::Result<TcpStream> {
     let mut last_error = io::Error::other("the name has no address");
-    for socket in (address.bare_host(), address.port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&socket, CONNECT_TIMEOUT) {
-            Ok(stream) => {
-                stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-                stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
-                return Ok(stream);
-            }
-            Err(error) => last_error = error,
+    for socket in lookup_host((address.bare_host(), address.port)).await? {
+        match timeout(CONNECT_TIMEOUT, TcpStream::connect(socket)).await {
+            Ok(Ok(stream)) => return Ok(stream),
+            Ok(Err(error)) => last_error = error,
+            Err(_) => last_error = io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
         }
     }
     Err(last_error)
 }
 
-/// Sends the request, and returns the whole answer. With HTTP/1.0, that is not sent in chunks.
-fn exchange(mut stream: impl Read + Write, address: &Address) -> io::Result<Vec<u8>> {
-    let began = Instant::now();
-    let too_slow = || io::Error::other(format!("no answer within {ANSWER_TIMEOUT:?}"));
+async fn ask(
+    stream: TcpStream,
+    address: &Address,
+    tls: Option<Arc<ClientConfig>>,
+) -> Result<Answer, http::Error> {
+    let host = format!("{}:{}", address.host, address.port);
     // Nothing is newer than this `since`, so the page leaves out its graphs.
-    let request = format!(
-        "GET /overview?since={} HTTP/1.0\r\nHost: {}:{}\r\n\r\n",
-        i64::MAX,
-        address.host,
-        address.port
-    );
-    stream.write_all(request.as_bytes())?;
-    let mut answer = Vec::new();
-    let mut buffer = [0; 16 << 10];
-    loop {
-        match stream.read(&mut buffer) {
-            Ok(0) => return Ok(answer),
-            Ok(length) => answer.extend_from_slice(&buffer[..length]),
-            // TLS was not closed in order. An answer that was cut off is not valid JSON.
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(answer),
-            Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(too_slow()),
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-        if answer.len() > MAX_ANSWER_BYTES {
-            let limit_mib = MAX_ANSWER_BYTES >> 20;
-            return Err(io::Error::other(format!("its answer is larger than {limit_mib} MiB")));
-        }
-        if began.elapsed() > ANSWER_TIMEOUT {
-            return Err(too_slow());
-        }
+    let path = format!("/overview?since={}", i64::MAX);
+    if !address.uses_tls {
+        return http::get(stream, &host, &path, MAX_ANSWER_BYTES).await;
     }
+    let config = tls.expect("invariant: an address uses TLS only if there is an authority");
+    let name = ServerName::try_from(address.bare_host().to_owned()).map_err(io::Error::other)?;
+    let stream = TlsConnector::from(config).connect(name, stream).await?;
+    http::get(stream, &host, &path, MAX_ANSWER_BYTES).await
 }
 
-fn parse(answer: &[u8]) -> io::Result<Overview> {
-    let answer = String::from_utf8_lossy(answer);
-    let parts = answer.split_once("\r\n\r\n").filter(|(head, _)| head.starts_with("HTTP/"));
-    let Some((head, body)) = parts else {
-        return Err(io::Error::other(
-            "its answer is not HTTP; is this the node's HTTP port, and does it need --ca?",
-        ));
-    };
-    match head.split(' ').nth(1).and_then(|status| status.parse::<u16>().ok()) {
-        Some(200) => serde_json::from_str(body)
+fn parse(answer: &Answer) -> io::Result<Overview> {
+    match answer.status {
+        200 => serde_json::from_str(&answer.body)
             .map_err(|why| io::Error::other(format!("its answer is not a status page: {why}"))),
-        Some(503) => Err(io::Error::other("the node is starting, or is in no cluster yet")),
-        Some(status) => Err(io::Error::other(format!("it answers with HTTP status {status}"))),
-        None => Err(io::Error::other("its answer has no HTTP status")),
+        503 => Err(io::Error::other("the node is starting, or is in no cluster yet")),
+        status => Err(io::Error::other(format!("it answers with HTTP status {status}"))),
     }
 }
 
@@ -247,7 +215,7 @@ mod tests {
 
     use super::*;
 
-    const ANSWER: &str = "HTTP/1.0 200 OK\r\n\r\n{\"nodes\":[],\"placement\":null,\"alarms\":[]}";
+    const PAGE: &str = "{\"nodes\":[],\"placement\":null,\"alarms\":[]}";
 
     #[test]
     fn an_address_uses_tls_if_there_is_an_authority() {
@@ -264,10 +232,11 @@ mod tests {
 
     #[test]
     fn only_a_complete_answer_is_a_page() {
-        assert!(parse(ANSWER.as_bytes()).is_ok());
-        assert!(parse(ANSWER.replace("200", "404").as_bytes()).is_err());
-        for length in 0..ANSWER.len() {
-            assert!(parse(&ANSWER.as_bytes()[..length]).is_err(), "{length} bytes");
+        let is_page = |status, body: &str| parse(&Answer { status, body: body.to_owned() }).is_ok();
+        assert!(is_page(200, PAGE));
+        assert!(!is_page(404, PAGE));
+        for length in 0..PAGE.len() {
+            assert!(!is_page(200, &PAGE[..length]), "{length} bytes");
         }
     }
 
@@ -285,25 +254,5 @@ mod tests {
             assert_eq!(Address::parse(&address.to_string(), true), Ok(address), "{text:?}");
         }
         assert!(accepted > 0);
-    }
-
-    #[test]
-    fn an_endless_answer_is_given_up() {
-        struct Endless;
-        impl Read for Endless {
-            fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-                Ok(buffer.len())
-            }
-        }
-        impl Write for Endless {
-            fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-                Ok(bytes.len())
-            }
-            fn flush(&mut self) -> io::Result<()> {
-                Ok(())
-            }
-        }
-        let address = Address::parse("a:1", false).unwrap();
-        assert!(exchange(Endless, &address).is_err());
     }
 }
