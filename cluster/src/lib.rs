@@ -26,7 +26,7 @@ use quorate_kit::{
 use crate::{
     args::{Cli, Command},
     assumptions::Assumptions,
-    commands::{dev::cleaner, lock::guard},
+    commands::{consume::watchdog, dev::cleaner, lock::guard},
 };
 
 /// Parses the command line, runs the command, and returns the exit code.
@@ -35,6 +35,7 @@ pub fn run(args: impl IntoIterator<Item = OsString>) -> Exit {
     let as_subprocess = match args.first().and_then(|name| name.to_str()) {
         Some(cleaner::NAME) => Some(cleaner::run(&args[1..])),
         Some(guard::NAME) => Some(guard::run(&args[1..])),
+        Some(watchdog::NAME) => Some(watchdog::run()),
         _ => None,
     };
     if let Some(ended) = as_subprocess {

@@ -20,6 +20,7 @@ mod nodes;
 mod outbox;
 mod place;
 pub mod placement;
+mod processes;
 pub mod read;
 pub mod redrive;
 mod scheduled;

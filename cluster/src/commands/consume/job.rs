@@ -4,7 +4,7 @@
 use std::{io::ErrorKind, process::Stdio, sync::Arc, time::Duration};
 
 use quorate_kit::{exit::Failure, output::units};
-use rustix::process::{Pid, Signal, kill_process_group, test_kill_process_group};
+use rustix::process::Pid;
 use tokio::{
     io::AsyncWriteExt,
     process::{Child, Command},
@@ -17,9 +17,10 @@ use super::{
     variables::{self, Input},
     watchdog::Watchdog,
 };
+use crate::commands::processes::Processes;
 
 /// Between SIGTERM and SIGKILL.
-const KILL_AFTER: Duration = Duration::from_secs(3);
+pub(super) const KILL_AFTER: Duration = Duration::from_secs(3);
 
 /// How a job has ended.
 pub(super) type Outcome = Result<(), Failed>;
@@ -79,7 +80,8 @@ pub(super) async fn run(
         }
         _ = stop.wait_for(|stop| *stop) => "was stopped".to_owned(),
     };
-    terminate(&mut child, group).await;
+    let stopped = terminate(&mut child, group).await;
+    stopped.map_err(|error| Failure::refused(format!("can't stop {program}: {error}")))?;
     watch(false);
     Ok(Err(Failed { why: format!("{program} {why}"), code }))
 }
@@ -121,19 +123,10 @@ fn spawn(command: &[String], input: &Input) -> Result<Result<Child, String>, Fai
     }
 }
 
-/// Ends all processes of the group. Signals fail only if none is left, or if the rest belongs to another user.
-async fn terminate(child: &mut Child, group: Pid) {
-    let _ = kill_process_group(group, Signal::TERM);
-    // A stopped process handles no signal.
-    let _ = kill_process_group(group, Signal::CONT);
-    let gone = async {
-        let _ = child.wait().await;
-        while test_kill_process_group(group).is_ok() {
-            time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    if time::timeout(KILL_AFTER, gone).await.is_err() {
-        let _ = kill_process_group(group, Signal::KILL);
-        let _ = time::timeout(KILL_AFTER, child.wait()).await;
-    }
+/// Ends all processes of the group.
+async fn terminate(child: &mut Child, group: Pid) -> std::io::Result<()> {
+    let processes = Processes::InGroups(vec![group]);
+    // The command counts as a member of its group until it is waited for.
+    let exit = time::timeout(2 * KILL_AFTER, child.wait());
+    tokio::join!(processes.stop(KILL_AFTER), exit).0
 }

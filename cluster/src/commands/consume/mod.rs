@@ -13,7 +13,7 @@ mod job;
 mod scripts;
 mod topic;
 mod variables;
-mod watchdog;
+pub mod watchdog;
 mod worker;
 
 use std::sync::{
@@ -32,6 +32,7 @@ use quorate_kit::{
     },
     sdk, views,
 };
+use quorate_proto::route::routing_key;
 
 use self::worker::Worker;
 pub use self::{topic::growth_notice, variables::key_file_variable};
@@ -186,11 +187,13 @@ async fn open(
         });
     }
     let consumer = consume.open().await.map_err(|error| match error.kind() {
-        ErrorKind::CrossGroup => Failure::from(error).advise(format!(
-            "choose a --dead-letter log with the same {{tag}} as {log}; for a name without one, that is {{{log}}}-failed"
-        )),
-        ErrorKind::Fenced => Failure::from(error).advise("choose a --dead-letter log that is not fenced"),
-        ErrorKind::Invalid if mode.is_some_and(|mode| (mode == CursorMode::Shared) != args.shared) => {
+        ErrorKind::CrossGroup => Failure::from(error).advise(advice_on_dead_letter_log(log)),
+        ErrorKind::Fenced => {
+            Failure::from(error).advise("choose a --dead-letter log that is not fenced")
+        }
+        ErrorKind::Invalid
+            if mode.is_some_and(|mode| (mode == CursorMode::Shared) != args.shared) =>
+        {
             let change = if args.shared { "leave out" } else { "add" };
             Failure::from(error).advise(format!("{change} --shared, or choose another name"))
         }
@@ -283,4 +286,17 @@ async fn flush(consumer: &Consumer, scope: Scope, output: Output) -> Result<(), 
         }
         flushed => Ok(flushed?),
     }
+}
+
+/// Suggests a name in the group of `log`. It begins like `log` if possible, so that a rule for a prefix covers both.
+fn advice_on_dead_letter_log(log: &str) -> String {
+    let names =
+        [format!("{log}-failed"), format!("{log}-failed{{{log}}}"), format!("{{{log}}}-failed")];
+    let Some(name) = names.iter().find(|name| routing_key(name) == routing_key(log)) else {
+        return "choose a queue and a --dead-letter log whose names have the same {tag}".into();
+    };
+    let name = quorate_kit::shell::operand(name);
+    format!(
+        "use a --dead-letter log with the same {{tag}}; create one with quorate log create {name}"
+    )
 }

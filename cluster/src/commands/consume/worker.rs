@@ -23,7 +23,7 @@ use super::{
     Scope,
     job::{self, Failed, Outcome},
     variables::Input,
-    watchdog::Watchdog,
+    watchdog::{self, Watchdog},
 };
 use crate::args::ConsumeArgs;
 
@@ -85,7 +85,8 @@ impl<'a> Worker<'a> {
     ) -> Self {
         let watchdog = Watchdog::start().inspect_err(|error| {
             output.note(&format!(
-                "commands will outlive this worker if it is killed: can't run /bin/sh: {error}"
+                "commands will outlive this worker if it is killed: can't start {}: {error}",
+                watchdog::NAME
             ));
         });
         Self {

@@ -1,9 +1,9 @@
 //! A process that cleans up after `quorate dev`, however that exits: it stops what the application has left
 //! running, and deletes the temporary directory.
 //!
-//! The cleaner is this program under another name, because the container image has no shell. It reads from a
-//! socket whose other end is open in `quorate dev` and in every server. So its input ends only when no server can
-//! write to the directory any more. The servers themselves are killed by the kernel (`quorate_local::Process`).
+//! The cleaner is a [`helper`]. It reads from a socket whose other end is open in `quorate dev` and in every
+//! server. So its input ends only when no server can write to the directory any more. The servers themselves are
+//! killed by the kernel (`quorate_local::Process`).
 
 use std::{
     ffi::OsString,
@@ -14,22 +14,15 @@ use std::{
     },
     path::Path,
     process::{Child, Stdio},
-    thread,
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use quorate_kit::exit::Failure;
 use quorate_local::program;
-use rustix::{
-    io::Errno,
-    process::{Pid, Signal, kill_process},
-};
 use uuid::Uuid;
 
-use super::{
-    folder::{self, Folder},
-    signals::Signals,
-};
+use super::folder::{self, Folder};
+use crate::commands::processes::{Processes, helper};
 
 /// The `argv[0]` that makes this program the cleaner.
 pub const NAME: &str = "quorate-dev-cleaner";
@@ -40,11 +33,6 @@ pub const RUN_VARIABLE: &str = "QUORATE_DEV_RUN";
 
 /// How long the application's remaining processes have to exit after each signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
-const EXIT_INTERVAL: Duration = Duration::from_millis(20);
-
-/// One search can miss a process that forks meanwhile, or whose environment is empty because it is in `exec`.
-/// So this many searches in a row must find nothing.
-const EMPTY_SEARCHES: u32 = 10;
 
 /// The running cleaner, as `quorate dev` sees it.
 pub(in crate::commands) struct Cleaner {
@@ -98,14 +86,12 @@ impl Cleaner {
 pub fn run(args: &[OsString]) -> Result<(), Failure> {
     let run_id = args.first().and_then(|id| id.to_str()?.parse::<Uuid>().ok());
     let run_id = run_id.ok_or_else(|| Failure::usage(format!("only quorate dev starts {NAME}")))?;
-    // A service manager signals all processes at once, and this one has to outlive the others.
-    let runtime = crate::commands::runtime()?;
-    let _context = runtime.enter();
-    let _ignored = Signals::catch()?;
-
-    io::copy(&mut io::stdin(), &mut io::sink())
-        .map_err(|why| Failure::refused(format!("can't wait for quorate dev: {why}")))?;
-    let stopped = stop_processes(run_id)
+    let stopped = helper::run(NAME, async {
+        io::copy(&mut io::stdin(), &mut io::sink())?;
+        let processes = Processes::WithVariable(format!("{RUN_VARIABLE}={run_id}"));
+        Ok(processes.stop(EXIT_TIMEOUT).await)
+    })?;
+    let stopped = stopped
         .map_err(|why| Failure::refused(format!("can't stop the command's processes: {why}")));
     if let Some(parent) = args.get(1) {
         delete(&Path::new(parent).join(folder::temporary_name(run_id)))?;
@@ -121,46 +107,4 @@ fn delete(dir: &Path) -> Result<(), Failure> {
         }
         _ => Ok(()),
     }
-}
-
-fn stop_processes(run_id: Uuid) -> io::Result<()> {
-    let mut empty_searches = 0;
-    for signal in [Signal::TERM, Signal::KILL] {
-        let start = Instant::now();
-        let mut signalled: Vec<Pid> = Vec::new();
-        // The search is repeated, because a process may have started another one meanwhile.
-        while start.elapsed() < EXIT_TIMEOUT {
-            let running = processes_of(run_id)?;
-            empty_searches = if running.is_empty() { empty_searches + 1 } else { 0 };
-            if empty_searches == EMPTY_SEARCHES {
-                return Ok(());
-            }
-            for pid in running.iter().filter(|pid| !signalled.contains(pid)) {
-                match kill_process(*pid, signal) {
-                    Ok(()) | Err(Errno::SRCH) => {}
-                    Err(why) => return Err(why.into()),
-                }
-            }
-            signalled = running;
-            thread::sleep(EXIT_INTERVAL);
-        }
-    }
-    // Whatever remains was killed, and exits as soon as the kernel lets it.
-    Ok(())
-}
-
-fn processes_of(run_id: Uuid) -> io::Result<Vec<Pid>> {
-    let mark = format!("{RUN_VARIABLE}={run_id}");
-    let mut found = Vec::new();
-    for entry in fs::read_dir("/proc")? {
-        let entry = entry?;
-        let pid = entry.file_name().to_str().and_then(|name| Pid::from_raw(name.parse().ok()?));
-        let Some(pid) = pid else { continue };
-        // This fails if the process has exited, or belongs to another user.
-        let Ok(environment) = fs::read(entry.path().join("environ")) else { continue };
-        if environment.split(|byte| *byte == 0).any(|variable| variable == mark.as_bytes()) {
-            found.push(pid);
-        }
-    }
-    Ok(found)
 }

@@ -5,11 +5,9 @@
 //! | `claim` | taking the SDK's lock |
 //! | `lease` | when to stop the command |
 //! | [`guard`] | the process that stops the command in time, whatever happens to this one |
-//! | `descendants` | all processes that the command has started |
 //! | `signals` | the signals that are passed on |
 
 mod claim;
-mod descendants;
 pub mod guard;
 mod lease;
 mod signals;

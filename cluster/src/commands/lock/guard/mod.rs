@@ -1,9 +1,8 @@
 //! The guard is the command's parent. It knows when the lease ends, and stops the command before
 //! that, even if `quorate lock` was killed or suspended. If the guard dies, `quorate lock` does it.
 //!
-//! The guard is this program under another name, because the container image has no shell. The two
-//! exchange lines of JSON over a socket. This file is the side of `quorate lock`, and `process` is
-//! the guard's.
+//! The guard is a [`helper`]. The two exchange lines of JSON over a socket. This file is the side of
+//! `quorate lock`, and `process` is the guard's.
 
 mod process;
 
@@ -11,14 +10,10 @@ use std::{
     ffi::OsString,
     io,
     os::{fd::AsRawFd as _, unix::net},
-    time::Duration,
 };
 
 use quorate_kit::output::json_text;
-use rustix::{
-    io::{FdFlags, fcntl_setfd},
-    process::{Pid, Signal},
-};
+use rustix::io::{FdFlags, fcntl_setfd};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use tokio::{
     io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, Lines},
@@ -27,13 +22,11 @@ use tokio::{
 };
 
 pub use self::process::run;
-use super::{claim, descendants, lease::Lease};
+use super::{claim, lease::Lease};
+use crate::commands::processes::{Processes, SEARCH_INTERVAL, helper};
 
 /// The `argv[0]` that makes this program the guard.
 pub const NAME: &str = "quorate-lock-guard";
-
-/// SIGKILL is repeated at this interval, because a process may have started another one meanwhile.
-const KILL_INTERVAL: Duration = Duration::from_millis(10);
 
 #[derive(Deserialize, Serialize)]
 pub(super) enum Order {
@@ -82,25 +75,23 @@ impl Channel {
 pub(super) struct Guard {
     process: Child,
     channel: Channel,
-    /// The children that this process has inherited through a shell's `exec`.
-    unrelated: Vec<Pid>,
+    /// The guard, and the command's processes.
+    below: Processes,
 }
 
 impl Guard {
     /// Starts the guard, which starts the command.
     pub fn start(lock: &str, token: u64, lease: Lease, words: &[OsString]) -> io::Result<Self> {
-        descendants::adopt_orphans()?;
-        let unrelated = descendants::list(&[])?;
+        let below = Processes::future_descendants()?;
         let (ours, theirs) = net::UnixStream::pair()?;
         let channel = Channel::new(ours)?;
         // The standard streams belong to the command, so the guard inherits another descriptor.
         fcntl_setfd(&theirs, FdFlags::empty())?;
-        // This path still works if an upgrade has replaced the program during the wait.
-        let mut command = Command::new("/proc/self/exe");
-        command.arg0(NAME).arg(theirs.as_raw_fd().to_string()).arg(json_text(&lease, false));
+        let mut command = Command::from(helper::command(NAME));
+        command.arg(theirs.as_raw_fd().to_string()).arg(json_text(&lease, false));
         command.env("QUORATE_LOCK_NAME", lock).env("QUORATE_LOCK_TOKEN", token.to_string());
         command.env(claim::HELD_LOCKS, claim::held_locks(lock, token));
-        Ok(Self { process: command.args(words).spawn()?, channel, unrelated })
+        Ok(Self { process: command.args(words).spawn()?, channel, below })
     }
 
     pub async fn send(&mut self, order: &Order) {
@@ -113,15 +104,9 @@ impl Guard {
         if let Some(ending) = self.channel.receive().await {
             return Ok(ending);
         }
-        loop {
-            let orphans = descendants::list(&self.unrelated)?;
-            if orphans.is_empty() {
-                return Err(io::Error::other(format!(
-                    "{NAME} ended with {status}, so the command was killed"
-                )));
-            }
-            descendants::signal(&orphans, Signal::KILL)?;
-            tokio::time::sleep(KILL_INTERVAL).await;
+        while self.below.kill()? {
+            tokio::time::sleep(SEARCH_INTERVAL).await;
         }
+        Err(io::Error::other(format!("{NAME} ended with {status}, so the command was killed")))
     }
 }

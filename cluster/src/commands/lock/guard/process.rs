@@ -18,14 +18,11 @@ use rustix::{
 };
 use tokio::signal::unix::{self, SignalKind};
 
-use super::{Channel, Ending, KILL_INTERVAL, NAME, Order};
+use super::{Channel, Ending, NAME, Order};
 use crate::commands::{
     dev::application::{NOT_EXECUTABLE, NOT_FOUND, SIGNALLED},
-    lock::{
-        descendants,
-        lease::{self, Lease},
-        signals::Signals,
-    },
+    lock::lease::{self, Lease},
+    processes::{self, Processes, SEARCH_INTERVAL, helper},
 };
 
 /// Timers stand still while the machine sleeps, so the clock is read at least this often.
@@ -44,17 +41,13 @@ pub fn run(args: &[OsString]) -> Result<(), Failure> {
     let socket = unsafe { UnixStream::from_raw_fd(RawFd::from(socket)) };
     let mut command = Command::new(program);
     command.args(arguments);
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let guarded = runtime.and_then(|runtime| runtime.block_on(guard(socket, lease, command)));
-    guarded.map_err(|why| Failure::refused(format!("{NAME}: {why}")))
+    helper::run(NAME, guard(socket, lease, command))
 }
 
 async fn guard(socket: UnixStream, lease: Lease, mut command: Command) -> io::Result<()> {
-    // A service manager signals all processes at once, and this one has to outlive the command.
-    let _ignored = Signals::catch()?;
     fcntl_setfd(&socket, FdFlags::CLOEXEC)?;
     let mut channel = Channel::new(socket)?;
-    descendants::adopt_orphans()?;
+    let processes = Processes::future_descendants()?;
     if lease::now() >= lease.terminate_at() {
         channel.send(&Ending::Stopped).await;
         return Ok(());
@@ -69,7 +62,7 @@ async fn guard(socket: UnixStream, lease: Lease, mut command: Command) -> io::Re
             // The command stays in the terminal's group. Ctrl-Z or a kill of that group must not
             // reach the guard.
             setpgid(None, None)?;
-            let job = Job { command: Pid::from_child(&child), lease, stopping: None };
+            let job = Job { command: Pid::from_child(&child), processes, lease, stopping: None };
             job.supervise(&mut channel).await?
         }
         Err(why) => {
@@ -85,6 +78,7 @@ async fn guard(socket: UnixStream, lease: Lease, mut command: Command) -> io::Re
 /// The command, and all processes below it.
 struct Job {
     command: Pid,
+    processes: Processes,
     lease: Lease,
     stopping: Option<Stopping>,
 }
@@ -105,7 +99,7 @@ impl Job {
                     Some(Order::Extend(lease)) => self.lease = lease,
                     Some(Order::Signal(number)) => {
                         let signal = Signal::from_named_raw(number).expect("it was caught by name");
-                        descendants::signal(&[self.command], signal)?;
+                        processes::send(self.command, signal)?;
                     }
                     Some(Order::Stop) | None => self.stop(Ending::Stopped)?,
                 },
@@ -143,8 +137,8 @@ impl Job {
             None => Ok(self.lease.terminate_at().saturating_sub(now)),
             Some(stopping) if now < stopping.kill_at => Ok(stopping.kill_at - now),
             Some(_) => {
-                descendants::signal(&descendants::list(&[])?, Signal::KILL)?;
-                Ok(KILL_INTERVAL)
+                self.processes.kill()?;
+                Ok(SEARCH_INTERVAL)
             }
         }
     }
@@ -156,9 +150,6 @@ impl Job {
         }
         let kill_at = self.lease.kill_at().min(lease::now() + self.lease.grace());
         self.stopping = Some(Stopping { ending, kill_at });
-        let processes = descendants::list(&[])?;
-        descendants::signal(&processes, Signal::TERM)?;
-        // A suspended process handles no signal.
-        descendants::signal(&processes, Signal::CONT)
+        self.processes.terminate()
     }
 }
