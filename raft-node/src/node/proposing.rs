@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{groups::Groups, parts::Parts};
+use super::groups::Groups;
 use crate::{
     api::access,
     raft::{compaction::LogSize, log_storage::RaftLog},
@@ -14,7 +14,7 @@ use crate::{
 impl<L: RaftLog + LogSize> Groups<L> {
     /// Starts the tasks that propose commands of their own while the replica leads.
     pub(super) fn start_proposing(&self, replica: &Replica) {
-        let Parts { edge, metrics, .. } = &self.parts;
+        let edge = &self.parts.edge;
         let context = &self.context;
         let group = replica.group();
         let proposer = &replica.proposer;
@@ -24,7 +24,6 @@ impl<L: RaftLog + LogSize> Groups<L> {
             proposer.clone(),
             admission.clone(),
             replica.stamps.clone(),
-            metrics.clone(),
         );
         let compactor = Compactor {
             group: group.clone(),
@@ -39,7 +38,6 @@ impl<L: RaftLog + LogSize> Groups<L> {
             admission: admission.clone(),
             disk: context.disk.clone(),
             stamps: replica.stamps.clone(),
-            metrics: metrics.clone(),
         };
         let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());
         let splits = Finisher {

@@ -13,6 +13,8 @@ use quorate_state_machine::{
 
 use super::{
     admission::{Admission, DiskAdmission},
+    chores::Chore,
+    grace::{Grace, without_topics},
     proposer::Proposer,
     stamps::Stamps,
 };
@@ -42,8 +44,10 @@ pub struct Compactor {
 impl Compactor {
     /// Runs until the group's core stops.
     pub async fn run(self) {
+        let mut grace = Grace::default();
         while self.group.vitals().stopped.is_none() {
-            let mut due = self.due().await.unwrap_or_else(|error| {
+            let topics_wait = grace.is_running(&self.group, &self.stamps);
+            let mut due = self.due(topics_wait).await.unwrap_or_else(|error| {
                 tracing::error!(group = self.group.id.0, %error, "can't read which tables are due");
                 Vec::new()
             });
@@ -60,35 +64,36 @@ impl Compactor {
         }
     }
 
-    async fn due(&self) -> Result<Vec<Incarnation>, ViewError> {
+    async fn due(&self, topics_wait: bool) -> Result<Vec<Incarnation>, ViewError> {
         if self.group.role() != Role::Leader || self.group.state().level() < FormatLevel::SAFEGUARDS
         {
             return Ok(Vec::new());
         }
         let view = self.group.view()?;
         let until = self.stamps.date(&view);
-        runtime::blocking(move || view.due_for_compaction(until)).await
+        let search = move || {
+            let due = view.due_for_compaction(until)?;
+            if topics_wait { without_topics(&view, due, |table| *table) } else { Ok(due) }
+        };
+        runtime::blocking(search).await
     }
 
     /// Takes one step for each table, and returns those that can take another. A table stays due if
     /// its step is not admitted or the leadership is lost.
     async fn compact(&self, tables: &[Incarnation]) -> Vec<Incarnation> {
-        let mut answers = Vec::new();
+        let mut steps = Vec::new();
         for table in tables {
             let step = self.read_step(*table).await.unwrap_or_else(|error| {
                 tracing::error!(group = self.group.id.0, %error, "can't read a table to compact it");
                 None
             });
-            if let Some(command) = step.map(Command::from)
-                && let Ok(permit) = self.admission.admit(command.encoded_len())
-            {
-                answers.push(self.proposer.submit(command, permit));
+            if let Some(command) = step.map(Command::from) {
+                steps.extend(Chore::Compaction.submit(command, &self.proposer, &self.admission));
             }
         }
         let mut unfinished = Vec::new();
-        for answer in answers {
-            let accepted = answer.await.ok().and_then(|answer| answer.ok()?.result.ok());
-            if let Some(Accepted::Compacted(table, true)) = accepted {
+        for step in steps {
+            if let Some(Accepted::Compacted(table, true)) = step.accepted().await {
                 unfinished.push(table);
             }
         }

@@ -14,11 +14,11 @@ use quorate_state_machine::{
 
 use super::{
     admission::{Admission, DiskAdmission},
+    chores::Chore,
     proposer::Proposer,
     stamps::Stamps,
 };
 use crate::{
-    observe::{Metrics, metrics::Name},
     raft::group::{Group, Role},
     runtime,
 };
@@ -39,7 +39,6 @@ pub struct Expirer {
     pub admission: Admission,
     pub disk: DiskAdmission,
     pub stamps: Arc<Stamps>,
-    pub metrics: Arc<Metrics>,
 }
 
 impl Expirer {
@@ -73,20 +72,18 @@ impl Expirer {
     /// Takes one step for each table, and returns whether expired rows are left. A table stays due if
     /// its step is not admitted or the leadership is lost.
     async fn expire(&self, tables: &[DueTable]) -> bool {
-        let mut answers = Vec::new();
+        let mut steps = Vec::new();
         for DueTable { name, is_schedule } in tables {
             let has_space = self.disk.check(&self.group).is_ok()
                 || !is_schedule && self.disk.admit_deletions(&self.group, REMOVAL_KEY_BYTES as u64);
             let command = Command::from(ExpireRows { name: name.clone() });
-            if has_space && let Ok(permit) = self.admission.admit(command.encoded_len()) {
-                answers.push(self.proposer.submit_chore(command, permit));
+            if has_space {
+                steps.extend(Chore::Expiry.submit(command, &self.proposer, &self.admission));
             }
         }
         let mut has_more = false;
-        for answer in answers {
-            let accepted = answer.await.ok().and_then(|answer| answer.ok()?.result.ok());
-            if let Some(Accepted::RowsRemoved(removed)) = accepted {
-                self.metrics.add(Name::TableExpired, self.group.id, removed.deletions.records());
+        for step in steps {
+            if let Some(Accepted::RowsRemoved(removed)) = step.accepted().await {
                 has_more |= removed.has_more;
             }
         }

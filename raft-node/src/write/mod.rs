@@ -4,15 +4,20 @@
 //! - `proposer`: merges waiting commands into Raft entries.
 //! - `stamps`: what a leader's entries say about the time; `outage`: what only lower format levels need for that.
 //! - `levels`: raises a group's format level once all its members support the new format.
+//! - `chores`: submits, logs and counts the steps that the following modules propose.
+//! - `retention`: proposes checks of the logs that have records to remove.
 //! - `compaction`: proposes the steps that build and remove the rows of compacted topics.
+//! - `grace`: makes both wait for topics' settings after an outage.
 //! - `expiry`: proposes the deletion of rows whose time to live has passed.
 //! - `splits`: deletes the logs that a split has moved to another group.
 //!
 //! Never here: gRPC and files, validation of requests (`api`), and any decision on whether a
 //! command succeeds (the state machine, in apply).
 pub mod admission;
+mod chores;
 pub mod compaction;
 pub mod expiry;
+mod grace;
 pub mod levels;
 mod outage;
 pub mod proposer;

@@ -19,6 +19,7 @@ use quorate_state_machine::{
     entry::EntryBuilder,
     limits::{MAX_ENTRY_COMMANDS, TARGET_ENTRY_BYTES},
     outcome::Outcome,
+    types::GroupId,
 };
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -62,6 +63,8 @@ struct Waiting {
 pub struct Proposer {
     /// Unbounded in number, bounded in bytes: everything in it holds a [`Permit`].
     queue: mpsc::UnboundedSender<Waiting>,
+    pub(super) group: GroupId,
+    pub(super) metrics: Arc<Metrics>,
 }
 
 impl Proposer {
@@ -69,8 +72,9 @@ impl Proposer {
     #[must_use]
     pub fn start(group: Group, stamps: Arc<Stamps>, metrics: Arc<Metrics>, edge: &Edge) -> Self {
         let (queue, waiting) = mpsc::unbounded_channel();
+        let proposer = Self { queue, group: group.id, metrics: metrics.clone() };
         edge.spawn(run(group, stamps, metrics, edge.clone(), waiting));
-        Self { queue }
+        proposer
     }
 
     /// Queues a command. The receiver yields its answer. If the channel closes without one, the
@@ -82,7 +86,11 @@ impl Proposer {
 
     /// The same for a small command that may wait briefly to share an entry with others.
     #[must_use]
-    pub fn submit_chore(&self, command: Command, permit: Permit) -> oneshot::Receiver<Answer> {
+    pub(super) fn submit_chore(
+        &self,
+        command: Command,
+        permit: Permit,
+    ) -> oneshot::Receiver<Answer> {
         self.enqueue(command, permit, true)
     }
 
@@ -227,7 +235,7 @@ mod tests {
         ];
         for (chores, count, time) in table {
             let (queue, mut waiting) = mpsc::unbounded_channel();
-            let proposer = Proposer { queue };
+            let proposer = Proposer { queue, group: GroupId(0), metrics: Arc::new(Metrics::new()) };
             for chore in chores {
                 drop(proposer.enqueue(MarkDigest.into(), admission.admit(1).unwrap(), *chore));
             }

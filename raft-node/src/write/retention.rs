@@ -17,19 +17,18 @@ use quorate_state_machine::{
     clock::Stamp,
     command::{Command, Retain},
     level::FormatLevel,
-    outcome::Accepted,
     types::{Incarnation, LogName, TimestampMs},
     view::ViewError,
 };
-use tokio::sync::oneshot;
 
 use super::{
     admission::Admission,
-    proposer::{Answer, Proposer},
+    chores::{Chore, Step},
+    grace::{Grace, without_topics},
+    proposer::Proposer,
     stamps::Stamps,
 };
 use crate::{
-    observe::{Metrics, metrics::Name},
     raft::group::{Group, Role},
     runtime,
 };
@@ -60,19 +59,15 @@ const _: () = assert!(STEP.as_millis() * (STEPS as u128) < EVERY.as_millis());
 type Due = (TimestampMs, LogName, Incarnation);
 
 /// Enforces the group's retention until its core stops.
-pub async fn run(
-    group: Group,
-    proposer: Proposer,
-    admission: Admission,
-    stamps: Arc<Stamps>,
-    metrics: Arc<Metrics>,
-) {
+pub async fn run(group: Group, proposer: Proposer, admission: Admission, stamps: Arc<Stamps>) {
     // Busy logs are due again at once, and are listed before all others. So each pass goes to the end of the list.
     let mut after = None;
+    let mut grace = Grace::default();
     while group.vitals().stopped.is_none() {
+        let topics_wait = grace.is_running(&group, &stamps);
         let leads = group.role() == Role::Leader && group.state().level() >= FormatLevel::RETENTION;
         let due = match leads {
-            true => due(&group, after, &stamps).await,
+            true => due(&group, after, &stamps, topics_wait).await,
             false => Ok(Vec::new()),
         };
         let due = due.unwrap_or_else(|error| {
@@ -80,7 +75,7 @@ pub async fn run(
             Vec::new()
         });
         after = due.get(PAGE - 1).map(|(at, _, log)| (*at, *log));
-        let portions = carry_out(&group, &due, (&proposer, &admission), &stamps, &metrics);
+        let portions = carry_out(&group, &due, &proposer, &admission, &stamps);
         match after {
             Some(_) => portions.await,
             None => tokio::join!(portions, runtime::next_beat(EVERY)).0,
@@ -123,25 +118,17 @@ async fn read_ahead(group: &Group, logs: &[Due], stamp: Stamp) -> BTreeSet<Incar
 async fn carry_out(
     group: &Group,
     mut logs: &[Due],
-    (proposer, admission): (&Proposer, &Admission),
+    proposer: &Proposer,
+    admission: &Admission,
     stamps: &Stamps,
-    metrics: &Metrics,
 ) {
-    let count = async |answer: oneshot::Receiver<Answer>| {
-        // A lost leadership: the next leader finds the same logs.
-        let accepted = answer.await.ok().and_then(|answer| answer.ok()?.result.ok());
-        if let Some(Accepted::Retained { records, bytes, .. }) = accepted {
-            metrics.add(Name::RetentionRecords, group.id, records);
-            metrics.add(Name::RetentionBytes, group.id, bytes);
-        }
-    };
     let portion = logs.len().div_ceil(STEPS).max(SMALLEST_PORTION);
-    let mut answers = VecDeque::new();
+    let mut steps: VecDeque<Step<'_>> = VecDeque::new();
     while !logs.is_empty() && group.role() == Role::Leader {
         let (began, some) = (runtime::now(), &logs[..portion.min(logs.len())]);
         let damaged = read_ahead(group, some, stamps.now()).await;
-        for answer in answers.drain(..(answers.len() + some.len()).saturating_sub(ON_THEIR_WAY)) {
-            count(answer).await;
+        for step in steps.drain(..(steps.len() + some.len()).saturating_sub(ON_THEIR_WAY)) {
+            step.accepted().await;
         }
         for (_, name, incarnation) in some {
             if damaged.contains(incarnation) {
@@ -149,15 +136,15 @@ async fn carry_out(
                 continue;
             }
             let command = Command::Retain(Retain { name: name.clone(), incarnation: *incarnation });
-            // Clients go first: at the admission limit, the rest waits for the next portion.
-            let Ok(permit) = admission.admit(command.encoded_len()) else { break };
-            answers.push_back(proposer.submit_chore(command, permit));
+            // At the admission limit, the rest waits for the next portion.
+            let Some(step) = Chore::Retention.submit(command, proposer, admission) else { break };
+            steps.push_back(step);
             logs = &logs[1..];
         }
         runtime::sleep(STEP.saturating_sub(began.elapsed())).await;
     }
-    for answer in answers {
-        count(answer).await;
+    for step in steps {
+        step.accepted().await;
     }
 }
 
@@ -165,8 +152,13 @@ async fn due(
     group: &Group,
     after: Option<(TimestampMs, Incarnation)>,
     stamps: &Stamps,
+    topics_wait: bool,
 ) -> Result<Vec<Due>, ViewError> {
     let view = group.view()?;
     let until = stamps.date(&view);
-    runtime::blocking(move || view.due(after, until, PAGE)).await
+    let search = move || {
+        let due = view.due(after, until, PAGE)?;
+        if topics_wait { without_topics(&view, due, |(.., log)| *log) } else { Ok(due) }
+    };
+    runtime::blocking(search).await
 }

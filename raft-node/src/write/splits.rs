@@ -9,7 +9,7 @@ use quorate_state_machine::{
     types::{GroupId, LogName},
 };
 
-use super::{admission::Admission, proposer::Proposer};
+use super::{admission::Admission, chores::Chore, proposer::Proposer};
 use crate::{
     raft::group::{Group, Role},
     runtime,
@@ -105,7 +105,6 @@ pub(crate) async fn propose(
     step: SplitStep,
 ) -> bool {
     let command = Command::from(Split { group: share.group, modulus: share.modulus, step });
-    let Ok(permit) = admission.admit(command.encoded_len()) else { return false };
-    let answer = proposer.submit(command, permit).await;
-    answer.is_ok_and(|answer| answer.is_ok_and(|outcome| outcome.result.is_ok()))
+    let Some(step) = Chore::Split.submit(command, proposer, admission) else { return false };
+    step.accepted().await.is_some()
 }
