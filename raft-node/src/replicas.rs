@@ -46,7 +46,7 @@ pub struct Replica {
     pub reader: Reader,
     /// When its leader was last heard.
     pub contact: Contact,
-    /// Every member shows everything up to this log index, also right after a crash (`api::copies`).
+    /// Every member shows everything up to this log index, also right after a crash (`api::append::copies`).
     pub durable_applied_index: AtomicU64,
     /// The tasks of the proposer and the reader are not listed: they end with their handles.
     tasks: Mutex<Vec<Task<()>>>,

@@ -1,5 +1,7 @@
 //! `Append` and `AppendMulti`: validation and answers.
 
+pub(super) mod copies;
+
 use quorate_proto::v1::{
     Ack, AppendMultiRequest, AppendMultiResponse, AppendPart as WirePart, AppendRequest,
     AppendResponse, AppendedPart, Effect, Producer,
@@ -17,7 +19,7 @@ use quorate_state_machine::{
 use super::{
     access::Caller,
     context::{Context, Deadline},
-    copies, cursors,
+    cursors,
     errors::ApiError,
     intake::{self, Intake, Sent},
     levels, receipts, tables,

@@ -17,9 +17,8 @@ use tonic::{Status, Streaming};
 
 use super::{
     access::{Credentials, GroupRules},
-    append::{self, Acknowledge},
+    append::{self, Acknowledge, copies},
     context::{Context, Deadline, LastCall},
-    copies,
     errors::ApiError,
     request_stream::RequestStream,
     submitted::Submitted,

@@ -4,7 +4,7 @@
 //! - `service`, `admin`, `health`: the gRPC services; each method calls a function of this folder.
 //! - `cluster_check`, `entrance`, `append_limit`, `answers`, `context`: what every call passes through.
 //! - `submitted`: the wait for a command's outcome.
-//! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `cursor_list`, `idle_claims`, `read`: the calls of clients; `copies`
+//! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `cursor_list`, `idle_claims`, `read`: the calls of clients; `append::copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
 //!   `forward` sends reads to a leader, and `relay` to a node that has their group.
 //! - `status`, `recent`, `digests`, `members`, `goals`, `levels`, `leadership`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
@@ -31,7 +31,6 @@ mod cleanup;
 mod clock;
 pub mod cluster_check;
 pub mod context;
-mod copies;
 pub mod copy;
 mod cursor_list;
 mod cursors;

@@ -15,8 +15,8 @@ use quorate_state_machine::types::{GroupId, LogIndex};
 use tonic::Request;
 
 use super::{
+    append::copies,
     context::{Context, Deadline},
-    copies,
     errors::ApiError,
 };
 use crate::{member::NodeId, raft::group::Role, runtime};

@@ -19,7 +19,7 @@ use crate::config::FULL_REQUEST_MB;
 const LIMIT: &str = "limits.max_request_mb";
 
 /// A gRPC message begins with a flag for compression and its length.
-const PREFIX_BYTES: usize = 5;
+pub(super) const PREFIX_BYTES: usize = 5;
 
 /// The same call, whose body fails at the first request over `max_bytes`.
 pub(super) fn limited(call: http::Request<Body>, max_bytes: usize) -> http::Request<Body> {

@@ -23,8 +23,8 @@ use quorate_state_machine::{
 use super::{
     access::Caller,
     admin::until,
+    append::copies,
     context::{Context, Deadline},
-    copies,
     errors::ApiError,
     levels,
     relay::Errand,

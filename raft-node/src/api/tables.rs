@@ -14,10 +14,9 @@ use quorate_state_machine::{
 
 use super::{
     access::Caller,
-    append::Acknowledge,
+    append::{Acknowledge, copies},
     cleanup,
     context::{Context, Deadline},
-    copies,
     errors::ApiError,
     levels, logs, retention,
 };

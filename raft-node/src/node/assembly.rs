@@ -42,7 +42,7 @@ use crate::{
     peer::{
         book::PeerBook, client::PeerClient, endpoint::PeerEndpoint, facts::PeerFacts,
         handler::PeerHandler, host::HostTable, identity::LocalIdentity, options::PeerOptions,
-        snapshot_receive::SnapshotReceiver, stats::PeerStats, transport::PeerTransport,
+        snapshot::receive::SnapshotReceiver, stats::PeerStats, transport::PeerTransport,
     },
     placement::{Placement, PlacementSettings},
     raft::{

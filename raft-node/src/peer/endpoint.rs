@@ -19,7 +19,7 @@ use super::{
     identity::{LocalIdentity, Mismatch, check, check_addressing},
     known_starts::KnownStart,
     options::PeerOptions,
-    snapshot_receive::SnapshotReceiver,
+    snapshot::receive::SnapshotReceiver,
     start_check::{Introduction, check_start_in_task, start_frame, start_of},
     stats::PeerStats,
     wire::WireError,
@@ -186,7 +186,7 @@ impl PeerEndpoint {
         &self,
         frames: BoxStream<'static, pb::SnapshotFrame>,
     ) -> impl Stream<Item = pb::SnapshotReplyFrame> + Send + 'static {
-        super::snapshot_receive::serve(self.shared.clone(), frames)
+        super::snapshot::receive::serve(self.shared.clone(), frames)
     }
 }
 

@@ -3,10 +3,10 @@
 //! ```text
 //! calling side: openraft ─ network ─┬─ append_stream ─┬─ client ─ transport
 //!                                   ├─ (control) ─────┤
-//!                                   └─ snapshot_send ─┘
+//!                                   └─ snapshot::send ┘
 //! called side:  endpoint ─┬─ append_lane ──────┬─ handler ─ openraft
 //!                         ├─ control_lane ─────┤
-//!                         └─ snapshot_receive ─┘
+//!                         └─ snapshot::receive ┘
 //! ```
 //! `transport` is a trait, so that simulations can connect the two sides without a network. Only
 //! `grpc` (with `lane`, `append_pipe` and `channel`) and `service` (with `accepted`), which connect them over HTTP/2,
@@ -24,8 +24,7 @@
 //!
 //! Reading order: `options`, `identity`, `transport`, `handler`, `wire`, `client`, `network`,
 //! `append_stream`, `commit_coalescing`, `confirmed`, `endpoint`, `append_lane`, `apply_batching`,
-//! `lane`, `append_pipe`, `snapshot_source`, `snapshot_send`, `snapshot_receive`,
-//! `snapshot_verify`, `rows`, `hang_up`.
+//! `lane`, `append_pipe`, `snapshot`, `rows`, `hang_up`.
 
 mod accepted;
 mod append_lane;
@@ -60,12 +59,7 @@ pub mod restores;
 mod routes;
 pub mod rows;
 pub mod service;
-pub mod snapshot_files;
-mod snapshot_pace;
-pub mod snapshot_receive;
-mod snapshot_send;
-mod snapshot_source;
-mod snapshot_verify;
+pub mod snapshot;
 mod start_check;
 pub mod stats;
 pub mod transport;

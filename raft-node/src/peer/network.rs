@@ -22,7 +22,7 @@ use super::{
     client::{CallError, PeerClient},
     commit_coalescing::{CoalescedCommits, LastAppended},
     confirmed::Confirmed,
-    snapshot_send,
+    snapshot::send,
     transport::{PeerAddress, TransportError},
     wire::{
         self, AppendRequest, AppendResult, TransferRequest, TransferResponse, VoteRequest,
@@ -276,7 +276,7 @@ impl NetSnapshot<TypeConfig> for Network {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         let index = snapshot.meta.last_log_id.map_or(0, |last| last.index);
         let _catching_up = self.catching_up.begin(self.to.node_id, index);
-        let transfer = snapshot_send::send(&self.client, &self.to, self.replica, vote, snapshot);
+        let transfer = send::send(&self.client, &self.to, self.replica, vote, snapshot);
         tokio::select! {
             biased;
             closed = cancel => Err(closed.into()),

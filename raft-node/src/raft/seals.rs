@@ -1,6 +1,6 @@
 //! What a replica knows to be committed when it starts.
 //!
-//! Its stored commit point may be older than what it has reported as applied. A seal (`crate::api::copies`) names a
+//! Its stored commit point may be older than what it has reported as applied. A seal (`crate::api::append::copies`) names a
 //! later one. The seal itself need not be committed: a log that has it matches that leader's up to there.
 
 use std::io;

@@ -16,7 +16,7 @@ use quorate_raft_node::{
     peer::{
         book::PeerBook, client::PeerClient, endpoint::PeerEndpoint, grpc::GrpcTransport,
         host::HostTable, identity::LocalIdentity, network::NetworkFactory, options::PeerOptions,
-        service, snapshot_receive::SnapshotReceiver, stats::PeerStats,
+        service, snapshot::receive::SnapshotReceiver, stats::PeerStats,
     },
     raft::{
         group::{Group, RaftHandle},

@@ -13,7 +13,7 @@ use tonic::{
     codec::{DecodeBuf, Decoder},
 };
 
-use super::verbatim::PREFIX_BYTES;
+use crate::api::request_limit::PREFIX_BYTES;
 
 const READ_MANY: &str = "/quorate.v1.LogService/ReadMany";
 

@@ -26,6 +26,7 @@ use tonic::{
 };
 
 use super::ResponseStream;
+use crate::api::request_limit::PREFIX_BYTES;
 
 const STREAMS: [&str; 2] = ["/quorate.v1.LogService/Read", "/quorate.v1.LogService/Tail"];
 
@@ -37,9 +38,6 @@ const PACKED_BYTES: u32 = 2;
 
 /// Copying a smaller batch costs less than the frames that it would take by itself.
 const SHARED_BYTES: usize = 32 << 10;
-
-/// A gRPC message begins with a flag for compression and its length.
-pub(super) const PREFIX_BYTES: usize = 5;
 
 /// Where a handler leaves its answers.
 #[derive(Clone, Default)]

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_proto::raft::v1 as pb;
 use quorate_state_machine::store::{Store, StoreOptions, segment_named};
 
-use super::snapshot_files::with_zeros;
+use super::files::with_zeros;
 use crate::raft::snapshot_data::SnapshotDir;
 
 /// The most bytes in memory while the part that the receiver has is compared.

@@ -20,9 +20,10 @@ use quorate_state_machine::{
     view::ViewError,
 };
 
-use super::{endpoint::Shared, snapshot_files::ReceiveError};
+use super::files::ReceiveError;
 use crate::{
     member::NodeId,
+    peer::endpoint::Shared,
     raft::{
         inspection,
         state_machine::{GroupState, RefusedCopy},

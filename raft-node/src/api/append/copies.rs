@@ -22,12 +22,16 @@ use quorate_state_machine::{
     types::{GroupId, LogIndex},
 };
 
-use super::{
-    context::{Context, Deadline},
-    errors::ApiError,
-};
 use crate::{
-    backoff::Backoff, member::NodeId, observe::metrics::Name, raft::group::Role, replicas::Replica,
+    api::{
+        context::{Context, Deadline},
+        errors::ApiError,
+    },
+    backoff::Backoff,
+    member::NodeId,
+    observe::metrics::Name,
+    raft::group::Role,
+    replicas::Replica,
     runtime,
 };
 
@@ -46,7 +50,7 @@ const ASK_FOR: Duration = Duration::from_secs(2);
 ///
 /// # Errors
 /// The level is from a later release.
-pub(super) fn level(ack: i32) -> Result<Ack, ApiError> {
+pub(in crate::api) fn level(ack: i32) -> Result<Ack, ApiError> {
     Ack::try_from(ack).map_err(|_| {
         ApiError::unsupported(format!("this node does not know acknowledgement {ack}"))
     })
@@ -187,7 +191,7 @@ impl Wait<'_> {
 /// # Errors
 /// They don't have it before the deadline, or this node can't tell because it does not lead any more. The
 /// effect is APPLIED in both cases.
-pub(super) async fn wait(
+pub(in crate::api) async fn wait(
     context: &Context,
     group: GroupId,
     index: LogIndex,
@@ -198,7 +202,7 @@ pub(super) async fn wait(
 }
 
 /// The error of an append that is committed, but whose copies can't be confirmed.
-pub(super) fn unconfirmed(kind: ErrorKind, why: &str) -> ApiError {
+pub(in crate::api) fn unconfirmed(kind: ErrorKind, why: &str) -> ApiError {
     let message = format!("the records are appended, and durable on a quorum, but {why}");
     let mut error = ApiError::of(kind, message);
     error.0.set_effect(Effect::Applied);
@@ -208,7 +212,7 @@ pub(super) fn unconfirmed(kind: ErrorKind, why: &str) -> ApiError {
 }
 
 /// Like [`wait`], for any entry. The error says what is missing.
-pub(super) async fn reach(
+pub(in crate::api) async fn reach(
     context: &Context,
     group: GroupId,
     index: LogIndex,

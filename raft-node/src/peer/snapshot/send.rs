@@ -18,16 +18,16 @@ use quorate_proto::raft::v1::{
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::{
-    client::{CallError, PeerClient},
-    snapshot_source::Source,
-    stats::PeerStats,
-    transport::{PeerAddress, TransportError},
-    wire::{self, WireError},
-};
+use super::source::Source;
 use crate::{
     log_store,
     member::ReplicaId,
+    peer::{
+        client::{CallError, PeerClient},
+        stats::PeerStats,
+        transport::{PeerAddress, TransportError},
+        wire::{self, WireError},
+    },
     raft::{
         catching_up::CopyFailure,
         snapshot_data::SnapshotDir,
@@ -58,7 +58,7 @@ impl<E: Into<CallError>> From<E> for SendError {
 }
 
 /// Sends a snapshot and waits until it is installed. Returns the peer's vote.
-pub(super) async fn send(
+pub(in crate::peer) async fn send(
     client: &PeerClient,
     to: &PeerAddress,
     replica: ReplicaId,

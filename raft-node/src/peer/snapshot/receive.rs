@@ -15,19 +15,21 @@ use tokio::sync::{OwnedMutexGuard, mpsc, watch};
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::{
-    endpoint::{Shared, check_own_vote, error},
-    handler::{PeerHandler, SnapshotVerdict},
-    rows,
-    snapshot_files::{IncomingSnapshot, ReceiveError},
-    snapshot_pace::Pace,
-    snapshot_verify,
-    stats::PeerStats,
-    wire::{snapshot_meta, vote, vote_to_frame},
+    files::{IncomingSnapshot, ReceiveError},
+    pace::Pace,
+    verify,
 };
 use crate::{
     log_store::RealDisk,
     member::{NodeId, ReplicaId},
     membership::identity::replica_dir,
+    peer::{
+        endpoint::{Shared, check_own_vote, error},
+        handler::{PeerHandler, SnapshotVerdict},
+        rows,
+        stats::PeerStats,
+        wire::{snapshot_meta, vote, vote_to_frame},
+    },
     raft::{
         snapshot_data::SnapshotDir,
         types::alias::{SnapshotMeta, Vote},
@@ -66,11 +68,11 @@ impl SnapshotReceiver {
         Self { data_dir, slots: Mutex::default() }
     }
 
-    pub(super) fn progress(&self) -> Vec<pb::SnapshotProgress> {
+    pub(in crate::peer) fn progress(&self) -> Vec<pb::SnapshotProgress> {
         self.slots.lock().values().map(|slot| *slot.progress.lock()).collect()
     }
 
-    pub(super) fn set_due(&self, group: u32, percent: u32) {
+    pub(in crate::peer) fn set_due(&self, group: u32, percent: u32) {
         if let Some(slot) = self.slots.lock().get(&group) {
             *slot.due_percent.lock() = percent;
         }
@@ -96,7 +98,7 @@ impl SnapshotReceiver {
 }
 
 /// Serves a transfer.
-pub(super) fn serve(
+pub(in crate::peer) fn serve(
     shared: Arc<Shared>,
     mut frames: BoxStream<'static, pb::SnapshotFrame>,
 ) -> impl Stream<Item = pb::SnapshotReplyFrame> + Send + 'static {
@@ -377,10 +379,10 @@ async fn verify(
     files: IncomingSnapshot,
     out: &Out,
 ) -> Result<IncomingSnapshot, Stop> {
-    let read = move || snapshot_verify::verify(files.complete_dir()?).map(|found| (files, found));
+    let read = move || verify::verify(files.complete_dir()?).map(|found| (files, found));
     let check = async {
         let (files, damaged) = runtime::blocking(read).await?;
-        snapshot_verify::check_lost(shared, GroupId(offer.group), offer.from, damaged).await?;
+        verify::check_lost(shared, GroupId(offer.group), offer.from, damaged).await?;
         Ok::<_, ReceiveError>(files)
     };
     let verified = out.with_signs_of_life(check).await;
@@ -391,9 +393,9 @@ async fn verify(
         Ok(_) => *state.damage.refused_copy.lock() = None,
         Err(ReceiveError::SourceDamaged(error)) => {
             tracing::error!(group = offer.group, from = offer.from, %error, "a snapshot is damaged");
-            let pause = snapshot_verify::pause(&state, offer.from);
+            let pause = verify::pause(&state, offer.from);
             let voters = offer.meta.last_membership.voter_ids().collect();
-            snapshot_verify::note_refusal(&state, offer.from, voters);
+            verify::note_refusal(&state, offer.from, voters);
             drop(state);
             out.with_signs_of_life(runtime::sleep(pause)).await;
         }

@@ -58,7 +58,7 @@ pub enum ReceiveError {
     NoSpace {
         /// Bytes that are missing.
         need: u64,
-        /// [`super::options::PeerOptions::snapshot_reserve_bytes`].
+        /// [`crate::peer::options::PeerOptions::snapshot_reserve_bytes`].
         reserve: u64,
         /// Free bytes.
         free: u64,
@@ -82,7 +82,7 @@ impl ReceiveError {
             Self::Io(e) if is_disk_full(e) => Kind::NoSpace,
             Self::Io(_) => Kind::Io,
         };
-        super::endpoint::error(kind, self.to_string())
+        crate::peer::endpoint::error(kind, self.to_string())
     }
 }
 
@@ -397,5 +397,5 @@ fn remove_lost(path: &Path) {
 }
 
 #[cfg(test)]
-#[path = "snapshot_files_tests.rs"]
+#[path = "files_tests.rs"]
 mod tests;
