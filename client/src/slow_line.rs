@@ -1,9 +1,9 @@
 //! Timeouts that count from the last progress of a slow transfer, so that a message of any size can
-//! cross a slow line. [`quorate_tls::line`] explains how the progress is known.
+//! cross a slow line. [`quorate_tls::net::line`] explains how the progress is known.
 
 use std::time::Duration;
 
-use quorate_tls::line::LONGEST_TRANSFER;
+use quorate_tls::net::line::LONGEST_TRANSFER;
 
 use crate::runtime::{self, Instant};
 

@@ -4,7 +4,7 @@
 
 use std::{io, os::fd::AsFd, time::Duration};
 
-use quorate_tls::listen::{BACKLOG, reserve};
+use quorate_tls::net::listen::{BACKLOG, reserve};
 use tokio::net::{TcpListener, TcpSocket, lookup_host};
 
 use crate::{

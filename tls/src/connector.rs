@@ -21,8 +21,10 @@ use tower_service::Service;
 
 pub use self::secured::Secured;
 use crate::{
-    coalesce::Coalesced,
-    line::{Keepalive, Line, Progress},
+    net::{
+        coalesce::Coalesced,
+        line::{Keepalive, Line, Progress},
+    },
     renewal::{Renewal, Revocation},
 };
 

@@ -8,27 +8,22 @@
 //! - `session`: rustls' settings for both ends of a connection.
 //! - `presented`: a client certificate's id, and when its expiry is announced; `witness`: which one a handshake had.
 //! - `pinned`: connections to a cluster of which only the authority's hash is known.
-//! - `connector` (feature): connections of gRPC clients; `coalesce` sends their small writes together.
+//! - `connector` (feature): connections of gRPC clients.
 //! - `failure` (with `connector`): why such a connection has failed.
-//! - `line` (with `connector`): tells a slow connection from a dead one.
-//! - `listen` (with `connector`): the sockets of servers, for IPv4 and IPv6.
+//! - `net` (with `connector`): sockets and HTTP/2 frames, which know nothing of TLS.
 //! - `authority` (feature): issues certificates.
 #[cfg(feature = "authority")]
 pub mod authority;
 pub mod certificate;
 pub mod clock;
 #[cfg(feature = "connector")]
-pub mod coalesce;
-#[cfg(feature = "connector")]
 pub mod connector;
 #[cfg(feature = "connector")]
 pub mod failure;
 pub mod identity;
-#[cfg(feature = "connector")]
-pub mod line;
-#[cfg(feature = "connector")]
-pub mod listen;
 pub mod material;
+#[cfg(feature = "connector")]
+pub mod net;
 pub mod pinned;
 pub mod presented;
 pub mod renewal;

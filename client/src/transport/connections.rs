@@ -8,7 +8,7 @@ use std::{
 
 use quorate_tls::{
     connector::Coalescing,
-    line::{Keepalive, LONGEST_TRANSFER, Progress},
+    net::line::{Keepalive, LONGEST_TRANSFER, Progress},
 };
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::Channel;

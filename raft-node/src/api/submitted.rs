@@ -11,7 +11,7 @@ use quorate_state_machine::{
     outcome::{Accepted, Outcome},
     types::GroupId,
 };
-use quorate_tls::line::{LONGEST_TRANSFER, Progress};
+use quorate_tls::net::line::{LONGEST_TRANSFER, Progress};
 use tokio::sync::oneshot;
 
 use super::{

@@ -1,5 +1,5 @@
 //! A client's connection that merges small frames ([`super::merge`]) and small writes
-//! ([`quorate_tls::coalesce`]), and survives a slow line ([`quorate_tls::line`]).
+//! ([`quorate_tls::net::coalesce`]), and survives a slow line ([`quorate_tls::net::line`]).
 
 use std::{
     io,
@@ -13,7 +13,7 @@ use std::{
 };
 
 use futures::task::AtomicWaker;
-use quorate_tls::{
+use quorate_tls::net::{
     coalesce::Coalesced,
     line::{Keepalive, Line, Progress},
 };
@@ -147,7 +147,7 @@ impl<C: AsyncRead + AsyncWrite + Unpin> AsyncWrite for ClientConnection<C> {
         Pin::new(&mut self.connection).poll_shutdown(cx)
     }
 
-    /// Makes HTTP/2 copy small writes into its buffer (see [`quorate_tls::coalesce`]).
+    /// Makes HTTP/2 copy small writes into its buffer (see [`quorate_tls::net::coalesce`]).
     fn is_write_vectored(&self) -> bool {
         false
     }

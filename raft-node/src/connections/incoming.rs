@@ -9,16 +9,14 @@ use std::{
     time::Duration,
 };
 
+use quorate_tls::net::frames::Position;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{OwnedSemaphorePermit, mpsc},
 };
 use tonic::transport::server::Connected;
 
-use super::{
-    http2::Position,
-    report::{Report, What},
-};
+use super::report::{Report, What};
 use crate::runtime::{self, Alarm};
 
 /// How long a client may take for its first bytes: the preface of HTTP/2, or the beginning of a

@@ -18,12 +18,10 @@ use std::{
     time::Duration,
 };
 
+use quorate_tls::net::frames::{DATA, END_STREAM, HEADER_BYTES, Header, Position};
 use tokio::io::{AsyncRead, ReadBuf};
 
-use super::{
-    client::Backlog,
-    http2::{DATA, END_STREAM, HEADER_BYTES, Position, payload_bytes},
-};
+use super::client::Backlog;
 use crate::runtime::{self, Alarm};
 
 /// Larger frames are not merged.
@@ -80,9 +78,8 @@ impl Merger {
         // The length of the result so far, and the beginning of the current run.
         let (mut done, mut begun) = (next, next);
         self.run.clear();
-        while let Some(header) = bytes.get(next..next + HEADER_BYTES) {
-            let (length, kind, flags) = (payload_bytes(header), header[3], header[4]);
-            let stream = u32::from_be_bytes([header[5], header[6], header[7], header[8]]);
+        while let Some(header) = Header::read(&bytes[next..]) {
+            let Header { payload_bytes: length, kind, flags, stream } = header;
             let (from, to) = (next + HEADER_BYTES, next + HEADER_BYTES + length);
             let small = kind == DATA && flags & !END_STREAM == 0 && length <= SMALL_BYTES;
             if small && to <= bytes.len() {
@@ -106,9 +103,7 @@ impl Merger {
         // An incomplete header.
         let rest = bytes.len() - next;
         bytes.copy_within(next.., done);
-        let mut header = [0; HEADER_BYTES];
-        header[..rest].copy_from_slice(&bytes[done..done + rest]);
-        self.position = Position::Header(header, rest);
+        self.position.advance(&bytes[done..done + rest]);
         done + rest
     }
 
@@ -146,11 +141,9 @@ impl Merger {
                 length += more.to - more.from;
                 last = more.last;
             }
-            let [_, high, middle, low] = (length as u32).to_be_bytes();
             let flags = if last { END_STREAM } else { 0 };
-            let header = &mut self.scratch[header..header + HEADER_BYTES];
-            header[..5].copy_from_slice(&[high, middle, low, DATA, flags]);
-            header[5..].copy_from_slice(&first.stream.to_be_bytes());
+            let merged = Header { payload_bytes: length, kind: DATA, flags, stream: first.stream };
+            self.scratch[header..header + HEADER_BYTES].copy_from_slice(&merged.to_bytes());
             self.small += 1;
         }
         drop(frames);
@@ -200,9 +193,10 @@ mod tests {
     use std::collections::BTreeMap;
 
     use proptest::prelude::*;
+    use quorate_tls::net::frames::PREFACE;
 
     use super::*;
-    use crate::connections::{client::ClientConnection, http2::PREFACE};
+    use crate::connections::client::ClientConnection;
 
     #[derive(Clone, Debug, PartialEq)]
     struct Frame {
@@ -227,10 +221,8 @@ mod tests {
         let mut rest = wire.strip_prefix(PREFACE).expect("the preface is as it was");
         let mut frames = Vec::new();
         while !rest.is_empty() {
-            let (header, after) = rest.split_at(HEADER_BYTES);
-            let (payload, after) = after.split_at(payload_bytes(header));
-            let stream = u32::from_be_bytes(header[5..].try_into().unwrap());
-            let (kind, flags) = (header[3], header[4]);
+            let Header { payload_bytes, kind, flags, stream } = Header::read(rest).unwrap();
+            let (payload, after) = rest[HEADER_BYTES..].split_at(payload_bytes);
             frames.push(Frame { kind, flags, stream, payload: payload.to_vec() });
             rest = after;
         }

@@ -10,12 +10,11 @@
 //! `secure` adds TLS, `peer` tells calls who is at the other end, and `dial` opens the node's own connections to others.
 //!
 //! `client` makes the connections of clients cheaper: it merges small frames (`merge`) and small
-//! writes (`quorate_tls::coalesce`).
+//! writes (`quorate_tls::net::coalesce`).
 mod accept;
 mod client;
 pub mod descriptors;
 pub mod dial;
-mod http2;
 mod incoming;
 mod merge;
 mod peer;

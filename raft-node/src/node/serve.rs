@@ -155,7 +155,7 @@ pub(super) fn client_server(config: &Config) -> Server {
         .max_frame_size(FRAME_BYTES)
         .max_concurrent_streams(config.limits.streams_per_connection)
         .http2_keepalive_interval(Some(CLIENT_KEEPALIVE.interval))
-        .http2_keepalive_timeout(Some(quorate_tls::line::LONGEST_TRANSFER))
+        .http2_keepalive_timeout(Some(quorate_tls::net::line::LONGEST_TRANSFER))
         .http2_max_pending_accept_reset_streams(Some(MAX_PENDING_RESETS))
 }
 
@@ -214,6 +214,8 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
     let reflection_v1 = reflection().build_v1().map_err(failed)?;
     let reflection_alpha = reflection().build_v1alpha().map_err(failed)?;
     crate::runtime::spawn(drop_stalled_readers(parts.context.clone()));
+    let dialer = parts.peer_options.dialer.clone();
+    crate::runtime::spawn(super::silent_services::verify(parts.context.clone(), dialer));
     Ok(client_server(config)
         .layer(ClusterCheckLayer::new(parts.context.clone()))
         .layer(EntranceLayer { context: parts.context.clone(), max_request_bytes: max_request })

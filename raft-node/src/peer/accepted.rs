@@ -6,7 +6,7 @@ use std::{
     task::{Context, Poll},
 };
 
-use quorate_tls::line::Line;
+use quorate_tls::net::line::Line;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::transport::server::Connected;
 

@@ -1,13 +1,13 @@
 //! The settings of connections between nodes, at both ends.
 //!
-//! A ping may wait behind a large entry, so [`quorate_tls::line`] decides when a connection is dead.
+//! A ping may wait behind a large entry, so [`quorate_tls::net::line`] decides when a connection is dead.
 
 use quorate_proto::raft::v1::{
     peer_service_client::PeerServiceClient, peer_service_server::PeerServiceServer,
 };
 use quorate_tls::{
     connector::{Connector, Watching},
-    line::{LONGEST_TRANSFER, Progress},
+    net::line::{LONGEST_TRANSFER, Progress},
 };
 use tonic::transport::{Channel, Endpoint, Server};
 

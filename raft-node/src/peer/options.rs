@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_state_machine::limits::MAX_ENTRY_BYTES;
-use quorate_tls::line::Keepalive;
+use quorate_tls::net::line::Keepalive;
 
 use crate::connections::{dial::Dialer, secure::PortSecurity};
 

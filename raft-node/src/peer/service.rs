@@ -4,7 +4,7 @@ use std::{future::Future, sync::Arc};
 
 use futures::{Stream, StreamExt, TryStreamExt, stream::BoxStream};
 use quorate_proto::raft::v1::{self as pb, peer_service_server::PeerService};
-use quorate_tls::{identity::Identity, line::Line};
+use quorate_tls::{identity::Identity, net::line::Line};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming, service::interceptor::InterceptedService};

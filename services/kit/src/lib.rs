@@ -45,4 +45,4 @@ pub mod transactions;
 pub mod ttl;
 pub mod views;
 
-pub use quorate_tls::listen;
+pub use quorate_tls::net::listen;

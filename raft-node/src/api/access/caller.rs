@@ -5,7 +5,7 @@ use quorate_state_machine::{
     command::{self, Command},
     outcome::Accepted,
 };
-use quorate_tls::{line::Progress, presented::CertificateId};
+use quorate_tls::{net::line::Progress, presented::CertificateId};
 
 use super::{Credentials, audit::Author, logins::LoggedIn};
 use crate::api::relay::Relayed;

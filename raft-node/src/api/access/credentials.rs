@@ -5,7 +5,7 @@ use quorate_proto::{
     v1::{ErrorKind, ErrorReason},
 };
 use quorate_state_machine::access::PrincipalName;
-use quorate_tls::line::Progress;
+use quorate_tls::net::line::Progress;
 use quorate_tls::presented::{CertificateId, Presented};
 use sha2::{Digest, Sha256};
 use tonic::{Extensions, Request, metadata::MetadataMap};

@@ -13,7 +13,7 @@ use hyper::body::{Body as HttpBody, Frame};
 use parking_lot::Mutex;
 use quorate_budget::{Account, Share};
 use quorate_state_machine::limits::MAX_BATCH_BYTES;
-use quorate_tls::line::{LONGEST_TRANSFER, Progress};
+use quorate_tls::net::line::{LONGEST_TRANSFER, Progress};
 use tonic::{
     Status,
     body::Body,

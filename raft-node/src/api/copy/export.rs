@@ -20,7 +20,7 @@ use quorate_state_machine::{
     store::ReadView,
     types::{GroupId, LogIndex},
 };
-use quorate_tls::line::{LONGEST_TRANSFER, Progress};
+use quorate_tls::net::line::{LONGEST_TRANSFER, Progress};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -226,6 +226,7 @@ impl Export {
             let (clock_ms, led_ms) = (view.moment().clock.0, view.moment().led_ms);
             let is_due = view.unconfirmed_ms(link)?.is_some()
                 || view.awaited_copy(link)?.is_some()
+                || view.suspended_max_loss_ms(link)? > 0
                 || self.context.contacts.is_due(group, view, &links::find(view, link)?)?;
             let is_whole =
                 link.patterns.iter().all(|own| open.patterns.iter().any(|asked| **asked == **own));

@@ -76,7 +76,7 @@ impl Port {
             Fatal::new(if in_use { ExitCode::NotYet } else { ExitCode::Config }, why)
         };
         let socket = crate::listen::bind(&format!("{host}:{port}")).await.map_err(failed)?;
-        let listener = socket.listen(quorate_tls::listen::BACKLOG).map_err(failed)?;
+        let listener = socket.listen(quorate_tls::net::listen::BACKLOG).map_err(failed)?;
         let bound = listener.local_addr().map_err(failed)?;
         let host = if given.is_none() || bound.ip().is_unspecified() { reached_at } else { host };
         let scheme = if has_tls { "https" } else { "http" };

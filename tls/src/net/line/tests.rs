@@ -4,6 +4,7 @@ use tokio::{
 };
 
 use super::*;
+use crate::net::frames::PREFACE;
 
 const SECOND: Duration = Duration::from_secs(1);
 const KEEPALIVE: Keepalive =
@@ -26,7 +27,7 @@ impl Ends {
     async fn new() -> Self {
         let (near, other) = duplex(BUFFER_BYTES);
         let mut ends = Self { line: Line::of_client(near, KEEPALIVE, Progress::default()), other };
-        ends.line.write_all(&[&[0; 24][..], &frame(4, 0, 0)[..]].concat()).await.unwrap();
+        ends.line.write_all(&[PREFACE, &frame(4, 0, 0)[..]].concat()).await.unwrap();
         ends.sent().await;
         ends
     }

@@ -10,7 +10,7 @@
 //! Both ends note this [`Progress`], from which timeouts count. The HTTP/2 library still sends the
 //! pings, but a [`Line`] decides when the other end is dead, and accepts any byte as a sign of life.
 
-mod frames;
+mod direction;
 mod meter;
 #[cfg(test)]
 mod tests;
@@ -29,7 +29,7 @@ use tokio::{
 };
 
 use self::{
-    frames::{Frames, REPORT},
+    direction::{Direction, REPORT},
     meter::Meter,
 };
 
@@ -101,8 +101,8 @@ pub struct Line<C> {
     connection: C,
     keepalive: Keepalive,
     progress: Progress,
-    incoming: Frames,
-    outgoing: Frames,
+    incoming: Direction,
+    outgoing: Direction,
     meter: Meter,
     /// The bytes of a report that are still to be written.
     report: &'static [u8],
@@ -120,13 +120,13 @@ pub struct Line<C> {
 impl<C> Line<C> {
     /// The client's end of `connection`.
     pub fn of_client(connection: C, keepalive: Keepalive, progress: Progress) -> Self {
-        Self { outgoing: Frames::after_preface(), ..Self::new(connection, keepalive, progress) }
+        Self { outgoing: Direction::FROM_CLIENT, ..Self::new(connection, keepalive, progress) }
     }
 
     /// The server's end of `connection`.
     pub fn of_server(connection: C, keepalive: Keepalive) -> Self {
         let line = Self::new(connection, keepalive, Progress::default());
-        Self { incoming: Frames::after_preface(), ..line }
+        Self { incoming: Direction::FROM_CLIENT, ..line }
     }
 
     fn new(connection: C, keepalive: Keepalive, progress: Progress) -> Self {
@@ -134,8 +134,8 @@ impl<C> Line<C> {
             connection,
             keepalive,
             progress,
-            incoming: Frames::default(),
-            outgoing: Frames::default(),
+            incoming: Direction::FROM_SERVER,
+            outgoing: Direction::FROM_SERVER,
             meter: Meter::default(),
             report: &[],
             ahead: Vec::new(),
