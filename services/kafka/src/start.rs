@@ -11,6 +11,7 @@ use quorate_kit::{
     sdk,
     service::{Cause, Service},
 };
+use quorate_proto::permissions::Permissions;
 use tokio::time::{self, Instant};
 
 use crate::{
@@ -25,9 +26,10 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// Longer than the lease of a gateway that has died.
 const ID_FREE_WITHIN: Duration = Duration::from_secs(15);
 
-const PERMISSIONS: &str = "the gateway's principal needs \
-    --allow 'read,append,create,fence,trim,configure:_kafka/*', \
-    --allow observe to show the cluster's status, and --allow 'view:*' to export consumer lag";
+/// The advice for a gateway that lacks a permission.
+pub(crate) fn permissions() -> String {
+    format!("the gateway's principal needs {}", Permissions::kafka().options())
+}
 
 /// What a gateway has learned when it has its lease.
 pub(crate) struct Joined {
@@ -95,9 +97,9 @@ fn reason_to_wait(error: quorate_client::Error, service: &Service) -> Result<Str
         return Ok(format!("waiting for the cluster: {message}"));
     }
     match (service.is_monitored() && Cause::of(&error).is_refusal(), lacks_permission) {
-        (true, true) => Ok(format!("waiting for a permission: {message}; {PERMISSIONS}")),
+        (true, true) => Ok(format!("waiting for a permission: {message}; {}", permissions())),
         (true, false) => Ok(format!("waiting for valid credentials: {message}")),
-        (false, true) => Err(Failure::from(error).advise(PERMISSIONS)),
+        (false, true) => Err(Failure::from(error).advise(permissions())),
         (false, false) => Err(error.into()),
     }
 }

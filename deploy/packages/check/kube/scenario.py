@@ -9,7 +9,7 @@ from .load import PRINCIPAL, TOPIC, HttpWriter, KafkaWriter, SdkWriter, Writer
 from .platform import Kubernetes
 from .release import NAME, Release
 
-KAFKA_RULES = ("--allow=read,append,create,fence,trim,configure:_kafka/*", "--allow=observe", "--allow=view:*")
+KAFKA_RULES = ("--allow=read,append,create,fence,trim,configure,delete:_kafka/*", "--allow=observe", "--allow=view:*")
 
 
 class Scenario:

@@ -156,9 +156,8 @@ gateway:
   kafka:
     enabled: false
     replicas: 2
-    # A secret with the key `token`, for a cluster with tls.administrators. The token's principal needs
-    # `read,append,create,fence,trim,configure:_kafka/*`, `observe`, `view` on all logs for the metrics of consumer lag,
-    # and `delegate` if clients have certificates.
+    # A secret with the key `token`, for a cluster with tls.administrators. The token's principal needs the
+    # permissions in docs/reference/service-permissions.md#kafka-gateway.
     tokenSecret: ""
     # Or log in with the pods' service account; see `logins`. Unless serviceAccount.name is set, the chart creates the
     # account RELEASE-kafka.
@@ -236,8 +235,7 @@ archive:
     # Or get the keys from the cloud, with the role of the pod's service account.
     instanceCredentials: false
     # A secret with the key `token`, for a cluster with tls.administrators. Create it once the cluster runs; the pod
-    # waits for it. The token's principal needs `read` and `configure` on all logs, and `access` to archive the
-    # hashes of tokens with --tokens.
+    # waits for it. The token's principal needs the permissions in docs/reference/service-permissions.md#archiver.
     tokenSecret: ""
     # Or log in with the pod's service account, as in `gateway.kafka`. The account is RELEASE-archiver.
     serviceAccountLogin: false
@@ -268,8 +266,8 @@ mirror:
   links: []
   # Pods for each link. One copies, and the others wait as standbys.
   replicas: 1
-  # A secret with the key `token`, for a cluster with tls.administrators. The token's principal needs `replicate` on the
-  # links' logs.
+  # A secret with the key `token`, for a cluster with tls.administrators. The token's principal needs the
+  # permissions in docs/reference/service-permissions.md#mirror.
   tokenSecret: ""
   # Or log in to this cluster with the pods' service account, as in `gateway.kafka`. The account is RELEASE-mirror.
   serviceAccountLogin: false

@@ -18,6 +18,7 @@ use super::{
 use crate::{
     call::{Call, Gateway},
     refusal::Refusal,
+    start,
 };
 
 /// For one call to the cluster. Longer than most elections, and far shorter than a client's timeout.
@@ -37,13 +38,9 @@ pub fn unavailable(error: Error) -> Refusal {
     let code = ResponseError::TransactionalIdAuthorizationFailed;
     let message = error.message();
     match error.kind() {
-        ErrorKind::NotAllowed => Refusal::new(
-            code,
-            format!(
-                "{message}; for transactions, the gateway's principal needs \
-                 --allow 'read,append,create,fence,trim,configure,delete:_kafka/*' and --allow delegate"
-            ),
-        ),
+        ErrorKind::NotAllowed => {
+            Refusal::new(code, format!("{message}; for transactions, {}", start::permissions()))
+        }
         ErrorKind::Unsupported => Refusal::new(
             code,
             format!("transactions need version 0.9.0 on all nodes, and format level 14: {message}"),
