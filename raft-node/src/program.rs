@@ -93,6 +93,11 @@ fn set_up(command: &Command) -> ! {
                 eprintln!("{failed}");
                 end(failed.code);
             }
+            let report = |line: &str| print(&format!("{line}\n"));
+            if let Some(Err(failed)) = done.services.map(|services| services.finish(report)) {
+                eprintln!("{failed}");
+                end(failed.code);
+            }
             let Some(configuration) = done.run else { end(ExitCode::Ok) };
             // Not in this process, whose arguments everybody can read: a join token is among them.
             let error = itself().arg("--config").arg(configuration).exec();

@@ -5,6 +5,7 @@ mod by_name;
 mod operating;
 mod other_authority;
 mod salvage;
+mod services;
 
 use std::{
     fs,
@@ -252,6 +253,7 @@ async fn what_is_refused_says_what_to_do() {
         certificate_request: authority::request().unwrap().certificate,
         peer_address: format!("127.0.0.1:{}", machines.ports.first() + 101),
         client_address: free.clone(),
+        services: Vec::new(),
     };
     let refusal = node.join(request.clone()).await.unwrap_err();
     assert!(refusal.message().contains("HOST:PORT"), "{refusal:?}");

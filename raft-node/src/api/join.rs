@@ -8,10 +8,12 @@
 //! - `by_name`: the same for nodes that have a name and addresses in their configuration.
 //! - `ids`: no id is given twice.
 //! - `rebuilt`: what is special about nodes that are rebuilt.
+//! - `services`: certificates for the services on a node's machine.
 //! - `stepwise`: what takes the controller's place below format level 15.
 mod by_name;
 pub(super) mod ids;
 mod rebuilt;
+mod services;
 mod stepwise;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
@@ -112,7 +114,7 @@ impl From<NotInvited> for ApiError {
                 ErrorKind::NotAuthenticated,
                 format!(
                     "{why}. Create a new one on the machine that has the authority's key: \
-                     quorate-node join-token"
+                     quorate-node join-token, with the same --services if you name any"
                 ),
             ),
         }
@@ -209,8 +211,14 @@ impl Joining {
         self: &Arc<Self>,
         request: JoinRequest,
     ) -> Result<JoinResponse, ApiError> {
+        if request.peer_address.is_empty() && !request.services.is_empty() {
+            return self.serve_member(request).await;
+        }
         let now_ms = SystemClock.wall_ms();
-        let address = NodeAddress { peer: request.peer_address, client: request.client_address };
+        let address = NodeAddress {
+            peer: request.peer_address.clone(),
+            client: request.client_address.clone(),
+        };
         let (this, secret, at) = (self.clone(), request.secret.clone(), address.clone());
         let lowest =
             runtime::blocking(move || this.invitations.check((&secret, now_ms), &at)).await?;
@@ -232,14 +240,16 @@ impl Joining {
         call_back(&address.peer).await?;
         call_back(&address.client).await?;
         // Before an id is taken.
-        let (this, csr, at) = (self.clone(), request.certificate_request.clone(), address.clone());
-        let (issuer, authority, revoked) = runtime::blocking(move || {
+        let (this, asked, at) = (self.clone(), request.clone(), address.clone());
+        let (issuer, authority, revoked, services) = runtime::blocking(move || {
             let (issuer, text) = this.authority()?;
             let revoked = this.crl.as_deref().map(material::text).transpose();
             let revoked = revoked.map_err(|why| {
                 by_name::not_now(format!("this node can't read its tls.crl: {why}"))
             })?;
-            this.certify(&issuer, &csr, &at, lowest).map(|_| (issuer, text, revoked))
+            let services = this.certify_services(&issuer, &asked)?;
+            let certified = this.certify(&issuer, &asked.certificate_request, &at, lowest);
+            certified.map(|_| (issuer, text, revoked, services))
         })
         .await?;
         let id = self.reserve_id(lowest).await?;
@@ -259,6 +269,7 @@ impl Joining {
             nodes: members::wire(&self.context, nodes).nodes,
             administrators: self.administrators.clone(),
             revoked: revoked.unwrap_or_default(),
+            services,
         };
         runtime::spawn(self.clone().add(newcomer));
         Ok(response)

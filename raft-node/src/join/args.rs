@@ -4,7 +4,7 @@ use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, Subcommand, value_parser};
 
-use super::token::JoinToken;
+use super::{services::Services, token::JoinToken};
 use crate::config::is_zone;
 
 /// The port for clients. Those for peers and for HTTP are 100 and 200 higher.
@@ -79,9 +79,20 @@ pub struct NodeArgs {
     /// ~/.quorate]
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
-    /// Only write the files, for example to run the node under systemd
+    /// Only write the node's files
     #[arg(long)]
     pub no_start: bool,
+    /// Run the node and these services under systemd, separated by commas. The command can be
+    /// repeated: it adds services, updates their list of nodes, and renews certificates that expire
+    /// within 30 days
+    ///
+    /// node: only the node. kafka: a gateway for Kafka's clients; kafka=transactions also serves
+    /// transactions. console: the HTTP gateway and its console, with HTTPS. archive=LOCATION: the
+    /// archiver, with a folder or s3://BUCKET/PREFIX. metrics: let other machines scrape these
+    /// services, without TLS or a login. prometheus: metrics, and a configuration for Prometheus in
+    /// /etc/prometheus/quorate.yml
+    #[arg(long, value_name = "LIST", conflicts_with_all = ["dir", "no_start"])]
+    pub services: Option<Services>,
 }
 
 /// The limits of a new join token.
@@ -100,13 +111,17 @@ pub struct Validity {
 #[command(after_help = "\
 Examples:
   quorate-node init --address 10.0.0.1
+  quorate-node init --address 10.0.0.1 --services kafka,console,prometheus
   quorate-node init --address db1.example --nodes 4 --valid 1d
   quorate-node init --address 127.0.0.1 --base-port 8101 --dir /tmp/quorate-1
 
 Creates the cluster's certificate authority, the certificates of this node and of the administrator
 \"root\", a configuration, and a profile for `quorate status` and other commands. No existing file is
 overwritten. Then it prints the command for the other machines and runs the node, until Ctrl-C stops
-it. To start it again: quorate-node --config DIR/node.toml")]
+it. To start it again: quorate-node --config DIR/node.toml
+
+With --services, it also creates the principals kafka, gateway and archiver, and the machines that
+join with its token can get certificates for them.")]
 pub struct InitArgs {
     /// The node
     #[command(flatten)]
@@ -123,8 +138,9 @@ pub struct InitArgs {
 /// `quorate-node join`.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "\
-Example:
+Examples:
   quorate-node join quorate-join.v1.… --address 10.0.0.2
+  quorate-node join quorate-join.v1.… --address 10.0.0.3 --services kafka,archive=/mnt/backup/quorate
 
 The token is in the output of `quorate-node init`. The cluster gives this node an id and a certificate;
 the key of the certificate never leaves this machine. The node then copies all data, becomes a voter,
@@ -143,6 +159,7 @@ pub struct JoinArgs {
 Examples:
   quorate-node join-token
   quorate-node join-token --nodes 1 --valid 10m
+  quorate-node join-token --nodes 1 --services kafka,archive
 
 The node on this machine must be running when others join with the token, and the authority's key must be
 next to tls.ca of its configuration.")]
@@ -150,6 +167,10 @@ pub struct TokenArgs {
     /// The --dir of `quorate-node init`
     #[arg(long, value_name = "DIR")]
     pub dir: Option<PathBuf>,
+    /// Also let the token get certificates for these services of `quorate-node join`, and create
+    /// their principals. A machine that has joined already counts as a node when it gets them
+    #[arg(long, value_name = "LIST")]
+    pub services: Option<Services>,
     /// The token
     #[command(flatten)]
     pub validity: Validity,

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_proto::admin::v1::{JoinRequest, JoinResponse};
+use quorate_proto::admin::v1::{JoinRequest, JoinResponse, ServiceCertificate};
 use quorate_tls::{
     CertificateDer,
     authority::{self, Authority, AuthorityError, Issued, Wanted},
@@ -14,8 +14,8 @@ use tokio_rustls::rustls::pki_types::pem::PemObject;
 use uuid::Uuid;
 
 use super::{
-    Failed,
-    args::{Command, InitArgs, JoinArgs, TokenArgs, Validity},
+    Failed, again,
+    args::{Command, InitArgs, JoinArgs, NodeArgs, TokenArgs, Validity},
     by_token,
     files::{
         AUTHORITY, AUTHORITY_KEY, CERTIFICATE, CONFIGURATION, Folder, KEY, PROFILE, REVOKED, Setup,
@@ -23,12 +23,13 @@ use super::{
     },
     invitations::Invitations,
     ports::Ports,
+    services::{self, Installation, Principal, Services, certificates::Requests, principals},
     token::JoinToken,
 };
 use crate::{
     advice,
     clock::{Clock, SystemClock},
-    config::{self, Node, Sources},
+    config::{Config, Node},
     member::host,
     membership::founding,
 };
@@ -56,6 +57,8 @@ pub struct Done {
     pub run: Option<PathBuf>,
     /// To be finished when the output was shown.
     pub unfinished: Option<Unfinished>,
+    /// To be finished after that, because its node can't be replaced once it has run.
+    pub services: Option<Installation>,
 }
 
 /// Runs a command.
@@ -63,18 +66,39 @@ pub struct Done {
 /// # Errors
 /// Why it has failed, and what to do.
 pub async fn run(command: &Command) -> Result<Done, Failed> {
+    let (node, token) = match command {
+        Command::Init(args) => (&args.node, None),
+        Command::Join(args) => (&args.node, Some(&args.token)),
+        Command::JoinToken(args) => return another_token(args),
+    };
+    let mut principals = Vec::new();
+    if let Some(wanted) = &node.services {
+        principals = services::check(wanted)?;
+        if Folder::choose(None)?.has_node() {
+            return again::run(node, token, wanted, &principals).await;
+        }
+    }
+    let requests = Requests::new(&principals)?;
     match command {
-        Command::Init(args) => init(args),
-        Command::Join(args) => join(args).await,
-        Command::JoinToken(args) => another_token(args),
+        Command::Init(args) => init(args, &requests),
+        Command::Join(args) => join(args, &requests).await,
+        Command::JoinToken(_) => unreachable!("it sets up no node"),
     }
 }
 
-fn cannot_issue(why: AuthorityError) -> Failed {
+fn runs_here(node: &NodeArgs) -> bool {
+    !node.no_start && node.services.is_none()
+}
+
+fn installation(node: &NodeArgs, is_first: bool) -> Option<Installation> {
+    node.services.clone().map(|services| Installation { services, is_first })
+}
+
+pub(super) fn cannot_issue(why: AuthorityError) -> Failed {
     Failed::wrong(format!("can't issue a certificate: {why}"))
 }
 
-fn init(args: &InitArgs) -> Result<Done, Failed> {
+fn init(args: &InitArgs, requests: &Requests) -> Result<Done, Failed> {
     let folder = Folder::choose(args.node.dir.as_deref())?;
     let ports = Ports::reserve(&args.node.address, args.node.base_port)?;
     let cluster = Uuid::new_v4();
@@ -87,6 +111,7 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
     let node = issue(node, vec![host(&args.node.address)], NODE_DAYS)?;
     let administrator = Identity::client(cluster, ADMINISTRATOR).expect("a valid name");
     let administrator = issue(administrator, Vec::new(), ADMINISTRATOR_DAYS)?;
+    let issued = requests.sign(&authority, cluster, &host(&args.node.address))?;
 
     folder.check()?;
     let unfinished = folder.begin()?;
@@ -98,6 +123,7 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
     let client_key = folder.write(&name("key"), &administrator.key, true)?;
     let client = folder.write(&name("pem"), &administrator.certificate, false)?;
     let profile = folder.profile(&ports.address.client, [&client, &client_key])?;
+    let written = requests.store(&folder, &issued)?;
     let place = Setup {
         cluster,
         id: 1,
@@ -107,7 +133,11 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         administrators: vec![ADMINISTRATOR.to_owned()],
         zone: args.node.zone.clone(),
     };
-    let token = invite(&folder.data_dir, &args.validity, &made.certificate, &ports.address.client)?;
+    let has_services = args.node.services.is_some();
+    // The other machines may run other services than this one.
+    let allowed: &[Principal] = if has_services { &Principal::ALL } else { &[] };
+    let address = &ports.address.client;
+    let token = invite(&folder.data_dir, &args.validity, allowed, &made.certificate, address)?;
     founding::permit(&folder.data_dir).map_err(|why| {
         Failed::wrong(format!("can't write in {}: {why}", folder.data_dir.display()))
     })?;
@@ -131,7 +161,7 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
          ! The key of the cluster's authority is {}. Anyone who has it can act as any node or\n  \
          client: move it to a safe place when all nodes have joined.\n\n\
          On each additional machine ({}), with its own address:\n\n  \
-         quorate-node join {token} --address ADDRESS\n\n{}",
+         {}\n\n{}{written}",
         configuration.display(),
         client.display(),
         expiry(&administrator.certificate)?,
@@ -139,12 +169,14 @@ fn init(args: &InitArgs) -> Result<Done, Failed> {
         expiry(&made.certificate)?,
         authority_key.display(),
         offer(&args.validity),
-        start(args.node.no_start, &configuration),
+        join_line(&token, has_services),
+        start(&args.node, &configuration),
     );
     Ok(Done {
         output,
-        run: (!args.node.no_start).then_some(configuration),
+        run: runs_here(&args.node).then_some(configuration),
         unfinished: Some(unfinished),
+        services: installation(&args.node, true),
     })
 }
 
@@ -155,7 +187,7 @@ pub fn chain(certificate: &str, authority: &str) -> String {
 }
 
 /// The day on which the first certificate in this PEM text expires.
-fn expiry(text: &str) -> Result<String, Failed> {
+pub(super) fn expiry(text: &str) -> Result<String, Failed> {
     let der = CertificateDer::from_pem_slice(text.as_bytes()).map_err(Failed::wrong)?;
     let end = material::date(Certificate::parse(&der).map_err(Failed::wrong)?.not_after);
     Ok(end.split(' ').next().unwrap_or_default().to_owned())
@@ -171,8 +203,10 @@ fn offer(validity: &Validity) -> String {
     }
 }
 
-fn start(no_start: bool, configuration: &Path) -> String {
-    if no_start {
+fn start(node: &NodeArgs, configuration: &Path) -> String {
+    if node.services.is_some() {
+        String::new()
+    } else if node.no_start {
         format!("Start this node first: quorate-node --config {}\n", configuration.display())
     } else {
         "The node is running and logs here. Ctrl-C stops it.\n".to_owned()
@@ -182,11 +216,13 @@ fn start(no_start: bool, configuration: &Path) -> String {
 fn invite(
     data_dir: &Path,
     validity: &Validity,
+    services: &[Principal],
     authority: &str,
     address: &str,
 ) -> Result<JoinToken, Failed> {
     let invitations = Invitations::of(data_dir);
-    let secret = invitations.invite(validity.nodes, validity.valid, SystemClock.wall_ms());
+    let secret =
+        invitations.invite(validity.nodes, services, validity.valid, SystemClock.wall_ms());
     let secret = secret.map_err(|why| {
         Failed::wrong(format!("can't write the join token below {}: {why}", data_dir.display()))
     })?;
@@ -195,41 +231,62 @@ fn invite(
     Ok(JoinToken { addresses: vec![address.to_owned()], authority, secret })
 }
 
-fn another_token(args: &TokenArgs) -> Result<Done, Failed> {
-    let file = Folder::choose(args.dir.as_deref())?.path(CONFIGURATION);
-    let sources =
-        Sources { file: Some(file.clone()), environment: Vec::new(), overrides: Vec::new() };
-    let config = config::load(&sources).map_err(Failed::wrong)?.config;
-    let no_authority = |why: &dyn std::fmt::Display| {
-        Failed::wrong(format!(
-            "{}: {why}. Run this on the machine of a node, with the authority's key next to the \
-             authority's certificate",
-            file.display()
-        ))
-    };
-    let ca = config.tls.ca.as_ref().ok_or_else(|| no_authority(&"there is no tls.ca"))?;
-    let key = ca.with_extension("key");
-    if !key.exists() {
-        return Err(no_authority(&format!("{} does not exist", key.display())));
-    }
-    let read = |file: &Path| {
-        material::text(file).map_err(|why| no_authority(&format!("{}: {why}", file.display())))
-    };
-    let issued = Issued { certificate: read(ca)?, key: read(&key)? };
-    Authority::open(&issued).map_err(|why| no_authority(&format!("{}: {why}", key.display())))?;
-    // A new node recognises this one by the authority that issued its certificate.
-    let own = config.tls.certificate.as_deref().map(read).transpose()?.unwrap_or_default();
-    let authority = authority::issuer_of(&own, &issued.certificate).unwrap_or(issued.certificate);
-    let token = invite(&config.data_dir, &args.validity, &authority, config.advertise_client())?;
-    let output = format!(
-        "On each additional machine ({}), with its own address:\n\n  quorate-node join {token} \
-         --address ADDRESS\n",
-        offer(&args.validity)
-    );
-    Ok(Done { output, run: None, unfinished: None })
+/// The cluster's authority, on a machine that has its key.
+pub(super) struct LocalAuthority {
+    pub authority: Authority,
+    /// The certificate by which a new node recognises this one.
+    certificate: String,
 }
 
-async fn join(args: &JoinArgs) -> Result<Done, Failed> {
+impl LocalAuthority {
+    pub fn open(folder: &Folder, config: &Config) -> Result<Self, Failed> {
+        let no_authority = |why: &dyn std::fmt::Display| {
+            Failed::wrong(format!(
+                "{}: {why}. Run this on the machine of a node, with the authority's key next to the \
+                 authority's certificate",
+                folder.path(CONFIGURATION).display()
+            ))
+        };
+        let ca = config.tls.ca.as_ref().ok_or_else(|| no_authority(&"there is no tls.ca"))?;
+        let key = ca.with_extension("key");
+        if !key.exists() {
+            return Err(no_authority(&format!("{} does not exist", key.display())));
+        }
+        let read = |file: &Path| {
+            material::text(file).map_err(|why| no_authority(&format!("{}: {why}", file.display())))
+        };
+        let issued = Issued { certificate: read(ca)?, key: read(&key)? };
+        let authority = Authority::open(&issued)
+            .map_err(|why| no_authority(&format!("{}: {why}", key.display())))?;
+        let own = config.tls.certificate.as_deref().map(read).transpose()?.unwrap_or_default();
+        let issuer = authority::issuer_of(&own, &issued.certificate);
+        Ok(Self { authority, certificate: issuer.unwrap_or(issued.certificate) })
+    }
+}
+
+fn another_token(args: &TokenArgs) -> Result<Done, Failed> {
+    let folder = Folder::choose(args.dir.as_deref())?;
+    let config = folder.configuration()?;
+    let authority = LocalAuthority::open(&folder, &config)?.certificate;
+    let allowed = args.services.as_ref().map(Services::principals).unwrap_or_default();
+    let granted: String =
+        principals::grant(&folder, &allowed)?.into_iter().map(|line| line + "\n").collect();
+    let address = config.advertise_client();
+    let token = invite(&config.data_dir, &args.validity, &allowed, &authority, address)?;
+    let output = format!(
+        "{granted}On each additional machine ({}), with its own address:\n\n  {}\n",
+        offer(&args.validity),
+        join_line(&token, args.services.is_some()),
+    );
+    Ok(Done { output, run: None, unfinished: None, services: None })
+}
+
+fn join_line(token: &JoinToken, has_services: bool) -> String {
+    let services = if has_services { " --services LIST" } else { "" };
+    format!("quorate-node join {token} --address ADDRESS{services}")
+}
+
+async fn join(args: &JoinArgs, requests: &Requests) -> Result<Done, Failed> {
     let folder = Folder::choose(args.node.dir.as_deref())?;
     // The ports stay bound while the cluster checks that it can reach this machine.
     let ports = Ports::reserve(&args.node.address, args.node.base_port)?;
@@ -237,7 +294,7 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     folder.check()?;
     // A directory that can't be written must not use up the token.
     let unfinished = folder.begin()?;
-    let joined = match ask(args, &ports, request).await {
+    let joined = match ask(args, &ports, request, requests.to_send()).await {
         Ok(joined) => joined,
         // Files of an earlier attempt are still to be replaced.
         Err(failed) if [KEY, AUTHORITY].iter().any(|name| folder.path(name).exists()) => {
@@ -252,6 +309,7 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     if has_revoked {
         folder.write(REVOKED, &joined.revoked, false)?;
     }
+    let written = requests.store(&folder, &joined.services)?;
     let cluster = Uuid::from_slice(&joined.cluster_id).map_err(Failed::wrong)?;
     let others = joined.nodes.into_iter();
     let others =
@@ -269,25 +327,32 @@ async fn join(args: &JoinArgs) -> Result<Done, Failed> {
     let output = format!(
         "this is node {} of cluster {cluster}\n\nconfiguration   {}\n\
          certificate     expires on {}\n\nThe cluster adds the node \
-         as soon as it runs, and makes it a voter when it has caught up.\n{}",
+         as soon as it runs, and makes it a voter when it has caught up.\n{}{written}",
         joined.node_id,
         configuration.display(),
         expiry(&joined.certificate)?,
-        start(args.node.no_start, &configuration),
+        start(&args.node, &configuration),
     );
     Ok(Done {
         output,
-        run: (!args.node.no_start).then_some(configuration),
+        run: runs_here(&args.node).then_some(configuration),
         unfinished: Some(unfinished),
+        services: installation(&args.node, false),
     })
 }
 
-async fn ask(args: &JoinArgs, ports: &Ports, request: String) -> Result<JoinResponse, Failed> {
+async fn ask(
+    args: &JoinArgs,
+    ports: &Ports,
+    request: String,
+    services: Vec<ServiceCertificate>,
+) -> Result<JoinResponse, Failed> {
     let request = JoinRequest {
         secret: args.token.secret.to_vec().into(),
         certificate_request: request,
         peer_address: ports.address.peer.clone(),
         client_address: ports.address.client.clone(),
+        services,
     };
     let joined = by_token::ask(&args.token, request).await?;
     if !pinned::fingerprints(&joined.authority).contains(&args.token.authority) {

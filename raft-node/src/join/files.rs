@@ -15,7 +15,7 @@ use uuid::Uuid;
 
 use super::{Failed, ports::Ports};
 use crate::{
-    config::{Author, Node},
+    config::{self, Author, Config, Node, Sources},
     durable,
     member::NodeId,
     membership::{identity, place},
@@ -74,6 +74,10 @@ pub struct Setup {
     pub zone: Option<String>,
 }
 
+pub fn is_root() -> bool {
+    fs::metadata("/proc/self").is_ok_and(|this| this.uid() == 0)
+}
+
 fn home() -> Option<PathBuf> {
     env::var_os("HOME").filter(|home| !home.is_empty()).map(PathBuf::from)
 }
@@ -95,10 +99,9 @@ impl Folder {
     /// # Errors
     /// There is no default.
     pub fn choose(given: Option<&Path>) -> Result<Self, Failed> {
-        let is_root = fs::metadata("/proc/self").is_ok_and(|this| this.uid() == 0);
         let (dir, data) = match (given, home()) {
             (Some(dir), _) => (dir.to_owned(), dir.to_owned()),
-            (None, _) if is_root => ("/etc/quorate".into(), "/var/lib/quorate".into()),
+            (None, _) if is_root() => ("/etc/quorate".into(), "/var/lib/quorate".into()),
             (None, Some(home)) => (home.join(".quorate"), home.join(".quorate")),
             (None, None) => {
                 return Err(Failed::wrong("HOME is not set: name a directory with --dir"));
@@ -116,14 +119,40 @@ impl Folder {
         self.dir.join(name)
     }
 
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// The configuration of the node that is here.
+    ///
+    /// # Errors
+    /// It is missing or invalid.
+    pub fn configuration(&self) -> Result<Config, Failed> {
+        let file = Some(self.path(CONFIGURATION));
+        let sources = Sources { file, environment: Vec::new(), overrides: Vec::new() };
+        Ok(config::load(&sources).map_err(Failed::wrong)?.config)
+    }
+
+    fn has_data(&self) -> bool {
+        identity::something_in(&self.data_dir).is_ok_and(|file| file.is_some())
+    }
+
+    /// Whether the files here are those of an interrupted command, whose node has never run.
+    fn is_unfinished(&self) -> bool {
+        self.path(UNFINISHED).exists() && !self.has_data()
+    }
+
+    /// Whether a command has set up a node here.
+    pub fn has_node(&self) -> bool {
+        !self.is_unfinished() && self.path(CONFIGURATION).exists()
+    }
+
     /// Checks that there is no node yet. Changes nothing.
     ///
     /// # Errors
     /// A node exists.
     pub fn check(&self) -> Result<(), Failed> {
-        let stored = identity::something_in(&self.data_dir);
-        let has_data = stored.is_ok_and(|file| file.is_some());
-        if self.path(UNFINISHED).exists() && !has_data {
+        if self.is_unfinished() {
             return Ok(());
         }
         let configuration = self.path(CONFIGURATION);
@@ -143,7 +172,7 @@ impl Folder {
                 other.display()
             )));
         }
-        if has_data || self.data_dir.join(place::FILE).exists() {
+        if self.has_data() || self.data_dir.join(place::FILE).exists() {
             return Err(Failed::wrong(format!(
                 "{} has the data of a node already: choose another directory with --dir",
                 self.data_dir.display()
@@ -267,7 +296,8 @@ fn write_if_absent(path: &Path, text: &str) -> Result<(), Failed> {
     placed.and_then(|()| durable::sync_dir(dir)).map_err(|why| cannot_write(path, &why))
 }
 
-fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Failed> {
+/// Replaces a file in one step.
+pub fn write_new(path: &Path, text: &str, mode: u32) -> Result<(), Failed> {
     let write = || {
         let new = durable::staged(path);
         // A leftover may have other permissions. If it stays, the next call fails.

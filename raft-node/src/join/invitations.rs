@@ -5,7 +5,7 @@
 
 use std::{
     fs, io,
-    os::unix::fs::{MetadataExt, chown},
+    os::unix::fs::{MetadataExt, chown, lchown},
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use sha2::{Digest, Sha256};
 
+use super::services::Principal;
 use crate::{
     durable,
     member::{NodeAddress, NodeId},
@@ -26,6 +27,24 @@ struct Invitation {
     expires_ms: u64,
     /// How many more nodes can join.
     nodes: u32,
+    /// The principals for which their machines can get certificates.
+    #[serde(default)]
+    services: Vec<String>,
+}
+
+impl Invitation {
+    fn principals(&self) -> Vec<Principal> {
+        self.services.iter().filter_map(|name| Principal::named(name)).collect()
+    }
+
+    /// The invitation after `uses` more uses.
+    fn after(self, uses: u32, now_ms: u64) -> Result<Self, NotInvited> {
+        let nodes = self.nodes.checked_sub(uses).ok_or(NotInvited::UsedUp)?;
+        if self.expires_ms <= now_ms {
+            return Err(NotInvited::Expired);
+        }
+        Ok(Self { nodes, ..self })
+    }
 }
 
 /// A node that has an id and a certificate.
@@ -102,11 +121,17 @@ impl Invitations {
         self.dir.join(file_name(secret))
     }
 
-    /// Invites `nodes` nodes, and returns the secret that they must present.
+    /// Invites `nodes` nodes with these `services`, and returns the secret that they must present.
     ///
     /// # Errors
     /// The file can't be written.
-    pub fn invite(&self, nodes: u32, valid: Duration, now_ms: u64) -> io::Result<[u8; 16]> {
+    pub fn invite(
+        &self,
+        nodes: u32,
+        services: &[Principal],
+        valid: Duration,
+        now_ms: u64,
+    ) -> io::Result<[u8; 16]> {
         if !self.dir.is_dir() {
             fs::create_dir_all(&self.dir)?;
             // An administrator may call this for a node that runs as another user.
@@ -117,9 +142,70 @@ impl Invitations {
         }
         let secret: [u8; 16] = rand::random();
         let valid_ms = u64::try_from(valid.as_millis()).unwrap_or(u64::MAX);
-        let invitation = Invitation { expires_ms: now_ms.saturating_add(valid_ms), nodes };
-        write(&self.file(&secret), &invitation)?;
+        let services = services.iter().map(|principal| principal.name().to_owned()).collect();
+        let invitation =
+            Invitation { expires_ms: now_ms.saturating_add(valid_ms), nodes, services };
+        let file = self.file(&secret);
+        write(&file, &invitation)?;
+        // The administrator's umask may keep the node's user from reading the file.
+        let owner = fs::metadata(&self.dir)?;
+        if fs::metadata(&file)?.uid() != owner.uid() {
+            lchown(&file, Some(owner.uid()), Some(owner.gid()))?;
+        }
         Ok(secret)
+    }
+
+    fn invitation(&self, secret: &[u8]) -> Result<Invitation, NotInvited> {
+        read(&self.file(secret))?.ok_or(NotInvited::Unknown)
+    }
+
+    /// The principals for which this token can get certificates.
+    ///
+    /// # Errors
+    /// The token is unknown.
+    pub fn services_of(&self, secret: &[u8]) -> Result<Vec<Principal>, NotInvited> {
+        Ok(self.invitation(secret)?.principals())
+    }
+
+    /// The principals of all tokens that have not expired.
+    ///
+    /// # Errors
+    /// A file can't be read.
+    pub fn services(&self, now_ms: u64) -> io::Result<Vec<Principal>> {
+        let mut principals = Vec::new();
+        if !self.dir.is_dir() {
+            return Ok(principals);
+        }
+        for entry in fs::read_dir(&self.dir)? {
+            let path = entry?.path();
+            let is_token = path.extension().is_some_and(|extension| extension == "json")
+                && !path.ends_with(NEWCOMERS);
+            if is_token
+                && let Some(invitation) = read::<Invitation>(&path)?
+                && invitation.expires_ms > now_ms
+            {
+                principals.extend(invitation.principals());
+            }
+        }
+        Ok(principals)
+    }
+
+    /// Checks that [`Self::use_once`] would succeed.
+    ///
+    /// # Errors
+    /// The token is not accepted.
+    pub fn check_unused(&self, secret: &[u8], now_ms: u64) -> Result<(), NotInvited> {
+        self.invitation(secret)?.after(1, now_ms).map(drop)
+    }
+
+    /// Counts a use of the token by a machine that has joined already.
+    ///
+    /// # Errors
+    /// The token is not accepted.
+    pub fn use_once(&self, secret: &[u8], now_ms: u64) -> Result<(), NotInvited> {
+        let _changing = self.changing.lock();
+        let rest = self.invitation(secret)?.after(1, now_ms)?;
+        Ok(write(&self.file(secret), &rest)?)
     }
 
     /// The invitation as it is after this node has joined, and all that have joined before.
@@ -128,14 +214,10 @@ impl Invitations {
         (secret, now_ms): (&[u8], u64),
         address: &NodeAddress,
     ) -> Result<(Invitation, Vec<Newcomer>), NotInvited> {
-        let found: Invitation = read(&self.file(secret))?.ok_or(NotInvited::Unknown)?;
+        let found = self.invitation(secret)?;
         let all = self.newcomers()?;
         let uses = u32::from(!all.iter().any(|earlier| earlier.is_repeated(secret, address)));
-        let nodes = found.nodes.checked_sub(uses).ok_or(NotInvited::UsedUp)?;
-        if found.expires_ms <= now_ms {
-            return Err(NotInvited::Expired);
-        }
-        Ok((Invitation { nodes, ..found }, all))
+        Ok((found.after(uses, now_ms)?, all))
     }
 
     /// Checks that a node with this secret may join now. Returns an id above all that were given here.
@@ -197,7 +279,7 @@ mod tests {
     fn a_token_is_for_so_many_machines_and_so_long() {
         let dir = tempfile::tempdir().unwrap();
         let secret =
-            Invitations::of(dir.path()).invite(2, Duration::from_secs(3600), 1000).unwrap();
+            Invitations::of(dir.path()).invite(2, &[], Duration::from_secs(3600), 1000).unwrap();
         let join = |secret: &[u8], now_ms, machine: &str| {
             let invitations = Invitations::of(dir.path());
             let address = NodeAddress { peer: machine.to_owned(), client: machine.to_owned() };

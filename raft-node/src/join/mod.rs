@@ -2,6 +2,7 @@
 //!
 //! With a token: `quorate-node init` on the first machine, `quorate-node join` on the others.
 //! - `args`, `command`: parse and run the commands.
+//! - `services`, `again`: `--services`, on a new machine and on one that has its node.
 //! - `token`: the cluster's address, its fingerprint and a secret.
 //! - `invitations`: the tokens that a node accepts, and the ids that it has assigned.
 //! - `by_token`: asks a member for an id and a certificate.
@@ -16,6 +17,7 @@
 //!
 //! In both cases `node::arrival` logs the new node's progress.
 
+mod again;
 pub mod args;
 pub mod by_name;
 mod by_token;
@@ -26,6 +28,7 @@ pub(crate) mod introduction;
 pub mod invitations;
 pub mod newcomer;
 mod ports;
+pub mod services;
 pub(crate) mod startup;
 pub mod token;
 

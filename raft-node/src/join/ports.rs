@@ -10,7 +10,7 @@ use crate::member::NodeAddress;
 
 /// From the port for clients to those for peers and for HTTP.
 const PEER: u16 = 100;
-const HTTP: u16 = 200;
+pub const HTTP: u16 = 200;
 
 /// The three ports of a node. They stay bound until this is dropped.
 #[derive(Debug)]
@@ -22,7 +22,8 @@ pub struct Ports {
     _reserved: Vec<TcpListener>,
 }
 
-fn join(host: &str, port: u16) -> String {
+/// `host:port`, with brackets around an IPv6 address.
+pub fn with_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
@@ -63,15 +64,16 @@ impl Ports {
         let mut reserved = Vec::new();
         for port in ports {
             reserved.push(TcpListener::bind((interface.as_str(), port)).map_err(|why| {
-                let at = join(&interface, port);
+                let at = with_port(&interface, port);
                 Failed::not_yet(format!(
                     "can't listen on {at}: {why}. Stop the program that uses the port, or choose \
                      other ports with --base-port"
                 ))
             })?);
         }
-        let address = NodeAddress { client: join(host, ports[0]), peer: join(host, ports[1]) };
-        let listen = ports.map(|port| join(&interface, port));
+        let address =
+            NodeAddress { client: with_port(host, ports[0]), peer: with_port(host, ports[1]) };
+        let listen = ports.map(|port| with_port(&interface, port));
         Ok(Self { listen, address, _reserved: reserved })
     }
 }
@@ -93,6 +95,6 @@ mod tests {
             let refused = Ports::reserve(bad, 7101).unwrap_err();
             assert!(refused.message.contains("without a port"), "{bad}: {refused}");
         }
-        assert_eq!([join("::1", 5), join("a.b", 5)], ["[::1]:5", "a.b:5"]);
+        assert_eq!([with_port("::1", 5), with_port("a.b", 5)], ["[::1]:5", "a.b:5"]);
     }
 }
