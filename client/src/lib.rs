@@ -205,16 +205,16 @@ pub use notice::{Notice, NoticeKind};
 #[cfg(feature = "planted")]
 pub use outbox::plant;
 pub use outbox::{
-    Outbox, OutboxBuilder, OutboxError, OutboxFolder, OutboxStatus, SetAside, Staged,
+    Outbox, OutboxBuilder, OutboxError, OutboxFolder, OutboxRepair, OutboxStatus, SetAside, Staged,
 };
 pub use pipe::{AppendAttempt, AppendPipe};
 pub use position::{NotHex, Position, ProducerId};
-pub use presence::{Presence, ServiceKind};
+pub use presence::{Presence, ServiceKind, Shortfall};
 pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};
 pub use quorate_tls::failure::ConnectionFailure;
 pub use reader::{Read, Reader};
 pub use replicas::Route;
-pub use retention::{OnFull, Retained, Retention, RetentionPolicy};
+pub use retention::{OnFull, Retained, Retention, RetentionPolicy, RetentionPreview};
 pub use retry::RetryPolicy;
 pub use session::{BadSession, Session, SessionToken};
 pub use shared_tails::Renewal;

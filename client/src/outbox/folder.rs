@@ -23,7 +23,7 @@ use crate::{Batch, ReadBatch};
 /// Records are returned as [`ReadBatch`]es whose offsets are their numbers within the outbox.
 #[derive(Clone, Debug)]
 pub struct OutboxFolder {
-    dir: PathBuf,
+    pub(super) dir: PathBuf,
 }
 
 /// A record that the log has refused; from [`OutboxFolder::set_aside`].
@@ -53,7 +53,7 @@ impl OutboxFolder {
         Self { dir: dir.into() }
     }
 
-    fn manifest(&self) -> Result<Manifest> {
+    pub(super) fn manifest(&self) -> Result<Manifest> {
         if !self.dir.join(MANIFEST).try_exists()? {
             return Err(OutboxError::Unusable("there is no outbox in this folder".into()));
         }
@@ -189,7 +189,7 @@ impl OutboxFolder {
         Ok(lock.folder.sync_all()?)
     }
 
-    fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn replace(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let new = self.dir.join(files::UNFINISHED);
         let mut file = File::create(&new)?;
         file.write_all(bytes)?;

@@ -113,6 +113,28 @@ pub fn unseal<M: Message + Default>(bytes: &[u8]) -> Option<M> {
     M::decode(checked(bytes)?).ok()
 }
 
+/// The beginning of a frame, which has a checksum of its own.
+pub struct Header {
+    pub before: Mark,
+    pub after: Mark,
+    /// The length of the whole frame.
+    pub frame_bytes: usize,
+    /// Of the batch.
+    crc32c: u32,
+}
+
+impl Header {
+    /// `None` if the input is too short for one.
+    pub fn decode(input: &[u8]) -> Result<Option<Self>, &'static str> {
+        let Some(header) = input.get(..HEADER_BYTES) else { return Ok(None) };
+        let mut header = checked(header).ok_or("a header has the wrong checksum")?;
+        let before = Mark::get(&mut header);
+        let after = Mark::get(&mut header);
+        let frame_bytes = HEADER_BYTES + header.get_u32() as usize + 1;
+        Ok(Some(Self { before, after, frame_bytes, crc32c: header.get_u32() }))
+    }
+}
+
 /// A staged batch.
 pub struct Frame {
     pub before: Mark,
@@ -136,10 +158,10 @@ impl Frame {
 
     /// Takes a frame off the front. `None`, with nothing taken, if the input ends before the frame does.
     pub fn decode(input: &mut Bytes) -> Result<Option<Self>, &'static str> {
-        let Some(header) = input.get(..HEADER_BYTES) else { return Ok(None) };
-        let mut header = checked(header).ok_or("a header has the wrong checksum")?;
-        let (before, after) = (Mark::get(&mut header), Mark::get(&mut header));
-        let (end, crc32c) = (HEADER_BYTES + header.get_u32() as usize, header.get_u32());
+        let Some(Header { before, after, frame_bytes, crc32c }) = Header::decode(input)? else {
+            return Ok(None);
+        };
+        let end = frame_bytes - 1;
         let Some(&last) = input.get(end) else { return Ok(None) };
         let records = after.records.wrapping_sub(before.records) as u32;
         let batch = Batch::encoded(input.slice(HEADER_BYTES..end), records);

@@ -2,7 +2,8 @@
 //!
 //! `format`, `files` and `store` are the folder, and `folder` reads it from outside. `deliver` moves
 //! its batches into the log. `refusal` finds the records that the log won't take, and `aside` keeps
-//! them. `origin` replaces a cursor that a promotion or a restore has lost.
+//! them. `origin` replaces a cursor that a promotion or a restore has lost. `repair` gives up
+//! damaged batches, and `salvage` finds the intact ones for it.
 
 mod aside;
 mod deliver;
@@ -12,6 +13,8 @@ mod folder;
 mod format;
 mod origin;
 mod refusal;
+mod repair;
+mod salvage;
 mod store;
 
 use std::{
@@ -36,6 +39,7 @@ use self::{
 pub use self::{
     error::OutboxError,
     folder::{OutboxFolder, SetAside},
+    repair::OutboxRepair,
 };
 use crate::{Appended, Client, Error, IntoBatch, runtime};
 

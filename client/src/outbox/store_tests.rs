@@ -1,7 +1,7 @@
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::{super::deliver::locate, *};
-use crate::Client;
+use crate::{Client, OutboxFolder};
 
 fn open_with(dir: &Path, log: &str, max_bytes: u64) -> Result<Store> {
     let client = Client::builder().endpoints(["127.0.0.1:1"]).build().unwrap();
@@ -80,6 +80,69 @@ async fn a_flipped_bit_in_any_byte_or_a_missing_file_is_reported_and_not_repaire
         fs::write(&path, whole).unwrap();
     }
     assert!(open(dir.path()).is_ok());
+}
+
+/// Delivers all that waits, and returns the records that the log would get.
+fn drain(store: &mut Store) -> Vec<Batch> {
+    let mut records = Vec::new();
+    while let Some(frame) = store.undelivered(1 << 20).unwrap() {
+        let frame = store.aside.remove_from(frame).unwrap();
+        records.extend(frame.batch.split().unwrap());
+        deliver(store, frame.after);
+    }
+    records
+}
+
+#[tokio::test]
+async fn a_repair_gives_up_only_the_damaged_batch_or_the_missing_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut store = open_with(dir.path(), "l", 800).unwrap();
+    let staged = fill(&mut store, 1, 6);
+    let delivered = staged[0].2;
+    deliver(&mut store, delivered);
+    let segments: Vec<(Start, PathBuf)> =
+        store.segments.iter().map(|start| (*start, store.path(start.records))).collect();
+    drop(store);
+    assert_eq!(OutboxFolder::new(dir.path()).repair().unwrap(), Default::default());
+
+    // Repairs a copy in which `content` has replaced a file, and must lose the batches that overlap `bytes`.
+    let check = |path: &Path, content: Option<Vec<u8>>, bytes: std::ops::Range<u64>| {
+        let copy = tempfile::tempdir().unwrap();
+        for entry in fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap()) {
+            fs::copy(entry.path(), copy.path().join(entry.file_name())).unwrap();
+        }
+        let file = copy.path().join(path.file_name().unwrap());
+        content
+            .map_or_else(|| fs::remove_file(&file), |content| fs::write(&file, content))
+            .unwrap();
+        let folder = OutboxFolder::new(copy.path());
+        let repair = folder.repair().unwrap();
+        assert_eq!(folder.repair().unwrap(), Default::default(), "bytes {bytes:?}");
+
+        let mut wanted = Vec::new();
+        for ((_, start, before), (batch, end, _)) in staged.iter().zip(&staged[1..]) {
+            if *end <= bytes.start || bytes.end <= *start {
+                wanted.extend(batch.split().unwrap());
+            } else {
+                let is_named = repair.lost.iter().any(|lost| lost.contains(&before.records));
+                assert!(is_named || repair.lost_newest, "bytes {bytes:?}: {repair:?}");
+            }
+        }
+        let mut store = open(copy.path()).unwrap();
+        wanted.extend(fill(&mut store, 9, 1)[0].0.split().unwrap());
+        assert_eq!(drain(&mut store), wanted, "bytes {bytes:?}");
+    };
+    for (start, path) in segments {
+        let whole = fs::read(&path).unwrap();
+        // Each repair syncs several files, so this takes a few bytes of each header and batch.
+        for byte in (0..whole.len()).step_by(23) {
+            let mut flipped = whole.clone();
+            flipped[byte] ^= 0x10;
+            let at = start.byte + byte as u64;
+            check(&path, Some(flipped), at..at + 1);
+        }
+        check(&path, None, start.byte..start.byte + whole.len() as u64);
+    }
 }
 
 #[tokio::test]

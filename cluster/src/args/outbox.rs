@@ -53,6 +53,14 @@ pub enum OutboxCommand {
         #[arg(long, value_name = "NUMBER")]
         through: u64,
     },
+    /// Give up damaged batches, so that all others are delivered
+    #[command(after_help = "Example:\n  quorate outbox repair till\n\n\
+        Prints the numbers of the records that are lost. The original of each damaged file stays in \
+        the folder, with .damaged added to its name. An intact outbox is not changed.")]
+    Repair {
+        /// The outbox
+        dir: PathBuf,
+    },
     /// Deliver the waiting records, and all later ones, to another log
     #[command(after_help = "Example:\n  quorate outbox redirect till sales")]
     Redirect {

@@ -189,6 +189,22 @@ fn refused_records_are_set_aside_and_the_others_arrive_once() {
 }
 
 #[test]
+fn a_record_that_exceeds_a_whole_limit_is_set_aside_alone() {
+    let cluster = Cluster::of(1);
+    prepare(&cluster);
+    let input = format!("a=1\nlarge={}\nb=2\n", "x".repeat(2000));
+    let log = ["--max-bytes", "1000", "--refuse-when-full"];
+    let table = ["--table", "--max-table-bytes", "1000"];
+    for (folder, limit) in [("log", log), ("table", table)] {
+        cluster.ok(&["log", "delete", "l", "--yes"]);
+        cluster.ok(&[&["log", "create", "l"][..], &limit].concat());
+        let staged = stage(&cluster, &cluster.path(folder), &["--key-separator", "="], &input);
+        assert_ends(staged, 3, "set aside 1 record");
+        assert_eq!(cluster.ok(&["read", "l"]), "1\n2\n");
+    }
+}
+
+#[test]
 fn a_mistyped_log_is_corrected_offline() {
     let mut cluster = Cluster::of(1);
     prepare(&cluster);
@@ -203,6 +219,36 @@ fn a_mistyped_log_is_corrected_offline() {
     cluster.start_node(1);
     assert_ends(stage(&cluster, &dir, &["--timeout", "60s"], &lines(1..2)), 0, "staged 1");
     assert_eq!(cluster.ok(&["read", "l"]), lines(0..2));
+}
+
+#[test]
+fn the_batches_after_a_damaged_one_arrive_after_the_advised_repair() {
+    let mut cluster = Cluster::of(1);
+    prepare(&cluster);
+    let dir = cluster.path("outbox");
+    assert_ends(stage(&cluster, &dir, &["--timeout", "60s"], &lines(0..1)), 0, "staged 1");
+    cluster.kill_node(1);
+    for number in 1..4 {
+        assert_ends(
+            stage(&cluster, &dir, &["--timeout", "100ms"], &lines(number..number + 1)),
+            5,
+            "staged 1",
+        );
+    }
+    for path in fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path()) {
+        let mut bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(6).position(|part| part == b"line 2") {
+            bytes[at] ^= 1;
+            fs::write(&path, bytes).unwrap();
+        }
+    }
+    let (code, said) = stage(&cluster, &dir, &[], "");
+    assert_eq!(code, 1, "{said}");
+    let repaired = cluster.paste_ok(said.split('`').nth(1).expect("a command"));
+    assert!(repaired.contains("gave up 1 record from number 2 on\n"), "{repaired}");
+    cluster.start_node(1);
+    assert_ends(stage(&cluster, &dir, &["--timeout", "60s"], &lines(4..5)), 0, "staged 1");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..2) + &lines(3..5));
 }
 
 #[test]

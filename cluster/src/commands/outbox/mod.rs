@@ -50,10 +50,15 @@ pub(super) fn failure(error: OutboxError, dir: &Path) -> Failure {
             "check the endpoints and the log; to continue anyway, run it once with --outbox-recover and no input, \
              which may append staged records a second time",
         ),
-        OutboxError::Damaged { .. } => Some(
-            "keep a copy of the folder; to deliver the batches before the damage, cut the file at that byte \
-             with `truncate -s`. That works for the newest file of batches; otherwise stage into a new folder",
-        ),
+        OutboxError::Damaged { ref file, .. }
+            if file.extension().is_some_and(|it| it == "batches") =>
+        {
+            return Failure::refused(error.to_string()).at(dir.display()).advise(format!(
+                "to give up only the damaged batches, run `quorate outbox repair {}`",
+                shell::path(dir)
+            ));
+        }
+        OutboxError::Damaged { .. } => Some("keep the folder, and stage into a new one"),
         _ => None,
     };
     Failure { advice: advice.map(str::to_owned), ..Failure::refused(error.to_string()) }
@@ -80,6 +85,7 @@ pub async fn run(
                 format!("deleted {}\n", records(discarded))
             })?;
         }
+        OutboxCommand::Repair { dir } => repair(dir, global, output).await?,
         OutboxCommand::Redirect { dir, log } => redirect(dir, log, global, output).await?,
     }
     Ok(Exit::Ok)
@@ -127,6 +133,36 @@ fn export(dir: &Path, waiting: bool) -> Result<(), Failure> {
         writer.batch(&batch, u64::MAX)?;
     }
     writer.flush()
+}
+
+async fn repair(dir: &Path, global: &Global, output: Output) -> Result<(), Failure> {
+    let failed = |error| failure(error, dir);
+    let folder = OutboxFolder::new(dir);
+    let repair = turns::take(dir, global, async || folder.repair()).await.map_err(failed)?;
+    let delivered = folder.delivered().map_err(failed)?;
+    let lost: Vec<_> =
+        repair.lost.iter().map(|lost| json!({"first": lost.start, "last": lost.end - 1})).collect();
+    let document = json!({
+        "lost": lost,
+        "lost_newest": repair.lost_newest,
+        "delivered": delivered,
+        "repaired_files": repair.files,
+    });
+    output.answer(&document, || {
+        let mut text = String::new();
+        for lost in &repair.lost {
+            let count = records(lost.end - lost.start);
+            let remark = if lost.end <= delivered { ", which the log has already" } else { "" };
+            text += &format!("gave up {count} from number {} on{remark}\n", lost.start);
+        }
+        if repair.lost_newest {
+            text += "gave up the newest batches; their number is unknown\n";
+        }
+        text + match repair.files {
+            0 => "the outbox is intact\n",
+            _ => "the outbox is repaired; the next append with it delivers the other records\n",
+        }
+    })
 }
 
 async fn redirect(dir: &Path, log: &str, global: &Global, output: Output) -> Result<(), Failure> {
