@@ -10,9 +10,15 @@ pub const AUDIT_LOG: &str = "_quorate/audit";
 /// Any group may have a log with this prefix, and none does. A listing of it shows which groups answer.
 pub const SURVEY_PREFIX: &str = "_quorate/survey";
 
+/// The table of principals lists the revoked certificates of nodes under this name.
+pub const NODES_PRINCIPAL: &str = "quorate.nodes";
+
 /// Begins the name of a lock's log. The cluster deletes such a log when it is idle.
 pub const LOCK_PREFIX: &str = "_locks/";
 
+/// The topics in which Kafka keeps its own state. Gateways don't create them.
+pub const KAFKA_INTERNAL_TOPICS: [&str; 3] =
+    ["__consumer_offsets", "__transaction_state", "__share_group_state"];
 /// Begins the names of the logs of one site's Kafka gateways.
 pub const KAFKA_LOG_PREFIX: &str = "_kafka/";
 /// The Kafka gateways hold their leases as cursors of this log. Its attributes are the defaults for topics.

@@ -1,6 +1,7 @@
 //! Certificates are renewed while the program runs.
 
 use std::{
+    collections::HashSet,
     fs,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
@@ -13,8 +14,10 @@ use std::{
 use rustls::{CertificateError, pki_types::CertificateDer};
 
 use crate::{
+    certificate::Certificate,
     material::{Contents, Files, Material, Own, Unusable},
-    trust::Usage,
+    presented::CertificateId,
+    trust::{Trust, Usage},
 };
 
 /// How long a program that starts waits for a renewal to replace its second file.
@@ -32,7 +35,9 @@ pub struct Renewal {
     files: Files,
     job: Job,
     current: RwLock<Arc<Material>>,
-    /// How often it was replaced.
+    /// Certificates that are revoked without a list in the files.
+    revoked: RwLock<HashSet<CertificateId>>,
+    /// How often one of these two was replaced.
     changes: AtomicU64,
     /// Why the files were refused at the last check.
     refused: Mutex<Option<Unusable>>,
@@ -66,7 +71,14 @@ impl Renewal {
     pub fn open_peer(files: Files, grace: Duration) -> Result<Self, Unusable> {
         let first = read_at_start(&files, grace, || thread::sleep(REPLACING_TAKES))?;
         let (current, job) = (RwLock::new(Arc::new(first)), Box::new(|_: &Own| None));
-        Ok(Self { files, job, current, changes: AtomicU64::new(0), refused: Mutex::default() })
+        Ok(Self {
+            files,
+            job,
+            current,
+            revoked: RwLock::default(),
+            changes: AtomicU64::new(0),
+            refused: Mutex::default(),
+        })
     }
 
     /// Never replaces a certificate that can do this job by one that can't.
@@ -79,6 +91,20 @@ impl Renewal {
     #[must_use]
     pub fn current(&self) -> Arc<Material> {
         self.current.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// Makes every [`Revocation`] report these certificates, instead of those of the previous call.
+    pub fn set_revoked(&self, ids: HashSet<CertificateId>) {
+        let mut revoked = self.revoked.write().unwrap_or_else(PoisonError::into_inner);
+        if *revoked != ids {
+            *revoked = ids;
+            self.changes.fetch_add(1, Ordering::Release);
+        }
+    }
+
+    fn has_revoked(&self, certificate: &CertificateDer<'_>) -> bool {
+        let revoked = self.revoked.read().unwrap_or_else(PoisonError::into_inner);
+        Certificate::parse(certificate).is_ok_and(|facts| revoked.contains(&facts.id))
     }
 
     /// Why the files are not in force, if so.
@@ -152,9 +178,11 @@ fn has_new_key(files: &Files) -> bool {
     written.elapsed().unwrap_or_default() < NEW_KEY_AGE
 }
 
-/// Notices when the certificate at the other end of an open connection is revoked.
+/// Notices when the certificate at the other end of an open connection is revoked, or its authority is removed.
 pub struct Revocation {
     renewal: Arc<Renewal>,
+    /// What was in force when the connection was opened.
+    opened_with: Arc<Material>,
     /// [`Renewal::changes`] at the last check.
     checked: u64,
 }
@@ -163,26 +191,44 @@ impl Revocation {
     /// For one connection.
     #[must_use]
     pub fn new(renewal: Arc<Renewal>) -> Self {
-        Self { renewal, checked: 0 }
+        Self { opened_with: renewal.current(), renewal, checked: 0 }
     }
 
-    /// Whether new files have come into force that revoke this chain. Cheap if none have.
+    /// Whether a change has withdrawn the trust in this chain. Cheap if nothing has changed.
     pub fn is_revoked(&mut self, chain: &[CertificateDer<'_>], usage: Usage) -> bool {
         let changes = self.renewal.changes.load(Ordering::Acquire);
         let Some(chain) = chain.split_first().filter(|_| changes != self.checked) else {
             return false;
         };
-        let material = self.renewal.current();
-        let is_revoked = [&material.trust, &material.client_trust].into_iter().any(|trust| {
-            // Also one that has expired and is still accepted.
-            let verified = trust.verify(chain, usage, crate::clock::now(), Duration::MAX);
-            verified == Err(CertificateError::Revoked.into())
-        });
+        let current = self.renewal.current();
+        let accepts = |trust: &Trust| accepts_at_some_time(trust, chain, usage);
+        let by_nodes = accepts(&current.trust);
+        let by_clients = accepts(&current.client_trust);
+        // The connection may rely on either set of authorities, and the files may have changed during its handshake.
+        let is_revoked = self.renewal.has_revoked(chain.0)
+            || !(by_nodes || by_clients)
+            || (!by_nodes && accepts(&self.opened_with.trust))
+            || (!by_clients && accepts(&self.opened_with.client_trust));
         if !is_revoked {
             self.checked = changes;
         }
         is_revoked
     }
+}
+
+/// Dates don't count, because each kind of connection has its own rule for them.
+fn accepts_at_some_time(
+    trust: &Trust,
+    chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
+    usage: Usage,
+) -> bool {
+    matches!(
+        trust.verify(chain, usage, crate::clock::now(), Duration::MAX),
+        Ok(_)
+            | Err(rustls::Error::InvalidCertificate(
+                CertificateError::Expired | CertificateError::NotValidYet
+            ))
+    )
 }
 
 #[cfg(test)]

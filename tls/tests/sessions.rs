@@ -265,6 +265,33 @@ fn each_list_counts_for_its_own_authority_and_for_open_connections() {
         .expect("ann is not revoked");
 }
 
+#[test]
+fn open_connections_end_with_their_authority_or_when_their_certificate_is_named() {
+    let old = Certificates::new();
+    let new = Certificates::new();
+    old.client("ann");
+    new.client("bob");
+    let eve = new.client("eve").own.unwrap().certificate.id;
+    let both = format!("{}{}", old.authority.certificate, new.authority.certificate);
+    new.write("ca.crt", &both);
+    new.write("clients.crt", &both);
+    let files = Files { client_authorities: Some(new.path("clients.crt")), ..new.files(None) };
+    let renewal = Arc::new(Renewal::open(files).unwrap());
+    let mut open = [(&old, "ann"), (&new, "bob"), (&new, "eve")].map(|(of, name)| {
+        let chain = CertificateDer::from_pem_file(of.path(&format!("{name}.crt"))).unwrap();
+        ([chain], Revocation::new(renewal.clone()))
+    });
+    let mut revoked =
+        || open.each_mut().map(|(chain, check)| check.is_revoked(chain, Usage::Client));
+    renewal.set_revoked([eve].into());
+    assert_eq!(revoked(), [false, false, true]);
+    for file in ["clients.crt", "ca.crt"] {
+        new.write(file, &new.authority.certificate);
+        assert_eq!(renewal.look(), Found::New);
+        assert_eq!(revoked(), [true, false, true], "after a change of {file}");
+    }
+}
+
 /// A certificate for `localhost` from the same authority, with other contents.
 fn custom(all: &Certificates, change: impl FnOnce(&mut rcgen::CertificateParams)) -> Issued {
     let key = rcgen::KeyPair::from_pem(&all.authority.key).unwrap();
@@ -345,6 +372,9 @@ fn files_as_people_save_them() {
         all.write(name, before);
     }
     assert!(load(&files).is_ok(), "as it was");
+    let much_later = Duration::from_secs(UnixTime::now().as_secs() + 20_000 * 86_400);
+    let expired = Material::load(&files, UnixTime::since_unix_epoch(much_later)).map(drop);
+    assert!(expired.unwrap_err().to_string().contains("quorate cert renew"));
     // Issued by somebody else.
     all.write("ca.crt", Authority::create(CLUSTER, 9).unwrap().certificate);
     assert!(load(&files).unwrap_err().contains("would be refused"));

@@ -1,14 +1,20 @@
 //! Connections that a node opens to others.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::HashSet, sync::Arc, time::Duration};
 
 use quorate_tls::{
+    certificate::Certificate,
     connector::Connector,
+    presented::CertificateId,
     renewal::Renewal,
     session::{self, Oldest, Protocol, Wanted},
 };
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsConnector, rustls::pki_types::ServerName};
 use tonic::transport::{Channel, Endpoint};
 use uuid::Uuid;
+
+use crate::member::host_of;
 
 /// An expired certificate of a known peer is accepted for this long, so that one missed renewal
 /// doesn't cost the quorum.
@@ -71,6 +77,33 @@ impl Dialer {
                 .map_err(|why| why.to_string())
         })))
         .until_revoked(renewal)
+    }
+
+    /// Whether this node has certificates.
+    #[must_use]
+    pub fn is_secure(&self) -> bool {
+        self.tls.is_some()
+    }
+
+    /// Refuses these certificates at both ends of all of this node's connections.
+    pub fn set_revoked(&self, ids: HashSet<CertificateId>) {
+        if let Some(tls) = &self.tls {
+            tls.material.set_revoked(ids);
+        }
+    }
+
+    /// The certificate that `node` presents to a new connection at `host:port`. `None`: it can't be
+    /// reached there with TLS.
+    pub async fn presented_by(&self, node: u64, address: &str) -> Option<CertificateId> {
+        let tls = self.tls.as_ref()?;
+        let wanted = Wanted::Node { cluster: tls.cluster, id: node, grace: GRACE };
+        let config = session::client(&tls.material.current(), wanted, Protocol::Http2, tls.oldest);
+        let connector = TlsConnector::from(Arc::new(config.ok()?));
+        let name = ServerName::try_from(host_of(address)).ok()?;
+        let socket = TcpStream::connect(address).await.ok()?;
+        let stream = connector.connect(name, socket).await.ok()?;
+        let certificate = stream.get_ref().1.peer_certificates()?.first()?;
+        Some(Certificate::parse(certificate).ok()?.id)
     }
 
     /// A channel to the clients' port at `host:port`, connected on first use.

@@ -208,7 +208,7 @@ impl SecuredConnection {
                     if !is_revoked(&mut self.revocation, stream) {
                         return Poll::Ready(Ok(()));
                     }
-                    let why = refused("its certificate was revoked");
+                    let why = refused("its certificate was revoked, or its authority was removed");
                     self.report.handshake_failed(self.from, &why);
                     self.state = State::Closed;
                 }

@@ -17,6 +17,7 @@
 //! - `overview`: collects the state of all nodes, for the status page.
 //! - `serve`: the listeners.
 //! - `service`: checks whether the node is fit to lead, and hands its groups over if not.
+//! - `silent_services`: asks the other nodes about services that have stopped reporting here.
 //! - `stalled`: detects a disk that hangs.
 //! - `log_space`: tells the Raft log and the reserve about each other.
 //! - `stop`: the shutdown: refuse, drain, hand leaderships over, stop the cores, flush, close.
@@ -50,6 +51,7 @@ pub mod salvage;
 mod serve;
 mod service;
 mod shares;
+mod silent_services;
 mod stalled;
 mod stop;
 mod systemd;
@@ -118,6 +120,10 @@ async fn live(config: Config, edge: Edge) -> Result<(), Fatal> {
     rebuild::automatic::forget(&parts.config.data_dir);
     let config = parts.config.clone();
     access::keep_keys_current(&parts.context, &config.data_dir);
+    runtime::spawn(access::refuse_revoked_nodes(
+        parts.context.clone(),
+        parts.security.dialer.clone(),
+    ));
     let servers = serve::start(&parts, &edge, ports).await?;
     tracing::info!(
         node = config.node_id,

@@ -24,7 +24,9 @@ impl Secured {
     fn checked(&mut self) -> io::Result<Pin<&mut TlsStream<TcpStream>>> {
         let chain = self.stream.get_ref().1.peer_certificates().unwrap_or_default();
         if self.revocation.as_mut().is_some_and(|check| check.is_revoked(chain, Usage::Server)) {
-            return Err(io::Error::other("the server's certificate was revoked"));
+            return Err(io::Error::other(
+                "the server's certificate was revoked, or its authority was removed",
+            ));
         }
         Ok(Pin::new(&mut self.stream))
     }

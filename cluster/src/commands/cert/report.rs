@@ -217,7 +217,7 @@ pub fn check(
             || format!("it is valid for {days_left} more days: renew it with quorate cert renew");
         let mut revoked = None;
         let mut warning = None;
-        match revocations.standing(file, &authorities)? {
+        match revocations.standing_for_check(file, &authorities)? {
             Standing::NotRevoked => {}
             Standing::Revoked(how) => revoked = Some(format!("it is {how}")),
             Standing::Unknown(why) => {

@@ -42,7 +42,7 @@ enum Answer {
     },
 }
 
-/// Asks the cluster at most once, and only for a client's certificate.
+/// Asks the cluster at most once, and only if its answer is needed.
 pub struct Revocations<'a> {
     global: &'a Global,
     output: Output,
@@ -68,10 +68,32 @@ impl<'a> Revocations<'a> {
         if is_node || certificate.is_authority || certificate.principal().is_none() {
             return Ok(Standing::NotRevoked);
         }
-        Ok(match self.answer.get_or_init(|| runtime()?.block_on(self.ask())) {
-            Ok(answer) => answer.standing(&certificate, units::now_ms() / 1000),
-            Err(failure) => Standing::Unknown(failure.what.clone()),
+        Ok(self.in_cluster(&certificate))
+    }
+
+    /// The same, but a node's certificate is looked up in the cluster too. Renewing doesn't need that, because it is
+    /// the remedy for a node's revoked certificate. Nodes are set up before their cluster, so no answer is no warning.
+    ///
+    /// # Errors
+    /// As [`Self::standing`].
+    pub fn standing_for_check(&self, file: &Path, authorities: &Path) -> Result<Standing, Failure> {
+        let standing = self.standing(file, authorities)?;
+        let (_, certificate) = files::certificates(file)?.swap_remove(0);
+        let is_node = matches!(certificate.identity, Some(Identity::Node { .. }));
+        if !is_node || !matches!(standing, Standing::NotRevoked) {
+            return Ok(standing);
+        }
+        Ok(match self.in_cluster(&certificate) {
+            Standing::Unknown(_) => Standing::NotRevoked,
+            known => known,
         })
+    }
+
+    fn in_cluster(&self, certificate: &Certificate) -> Standing {
+        match self.answer.get_or_init(|| runtime()?.block_on(self.ask())) {
+            Ok(answer) => answer.standing(certificate, units::now_ms() / 1000),
+            Err(failure) => Standing::Unknown(failure.what.clone()),
+        }
     }
 
     async fn ask(&self) -> Result<Answer, Failure> {

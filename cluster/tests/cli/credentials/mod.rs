@@ -3,6 +3,7 @@
 mod expiry;
 mod gateway_tls;
 mod lists;
+mod nodes;
 mod renewal;
 mod revocation;
 mod year;

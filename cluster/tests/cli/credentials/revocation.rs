@@ -76,8 +76,6 @@ fn nobody_revokes_the_certificate_in_use_or_that_of_a_stronger_principal() {
     let cluster = with_billing(1);
     let root = path(&cluster, "certs/client-root.pem");
     assert!(cluster.fails(&["cert", "revoke", &root], 1).contains("lock yourself out"));
-    let node = cluster.fails(&["cert", "revoke", &path(&cluster, "certs/node-1.pem")], 1);
-    assert!(node.contains("a node's certificate") && node.contains("tls.crl"), "{node}");
     assert!(
         cluster
             .fails(&["cert", "revoke", &path(&cluster, "certs/ca.pem")], 1)

@@ -18,7 +18,7 @@ use quorate_state_machine::{
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError, levels},
-    Caller, Table, audit, labels, revocation,
+    Caller, Table, audit, labels, nodes, revocation,
     service::{ANSWER_WITHIN, rule},
 };
 use crate::{
@@ -305,6 +305,7 @@ impl Admin {
             false => changes,
         };
         revocation::check_caller_remains(&table, &caller, &revocations)?;
+        nodes::check(context, &self.peers.options().dialer, &table, &caller, &revocations).await?;
         let origin = request.origin.as_ref();
         origin.map_or(Ok(()), |origin| check_origin(&table, &caller, origin))?;
         let audit = audit::record(

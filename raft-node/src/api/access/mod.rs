@@ -9,7 +9,7 @@
 //! - `labels`: logins in changes of principals.
 //! - `caller`: the result of an authorization.
 //! - `strangers`: refuses a call before its requests are read.
-//! - `certificates`: refuses revoked certificates; `revocation`: revokes them.
+//! - `certificates`: refuses revoked certificates; `revocation`: revokes them; `nodes`: those of nodes.
 //! - `uses`: the credentials in use that expire soon.
 //! - `needs`: the permissions that a request needs; `refusals`: what a caller without them is told.
 //! - `table`: the principals of the cluster, as this node has applied them.
@@ -34,6 +34,7 @@ mod identity;
 mod labels;
 mod logins;
 mod needs;
+mod nodes;
 mod outdated;
 mod partitions;
 mod payer;
@@ -71,6 +72,7 @@ pub use self::{
     credentials::Credentials,
     logins::{issuers_digest, keep_keys_current},
     needs::{Need, Needs},
+    nodes::refuse_revoked_nodes,
     ports::{Port, report as report_open_ports},
 };
 use self::{

@@ -107,7 +107,7 @@ impl Tls {
                 }
                 time::sleep(ServerCertificate::RELOAD_EVERY).await;
             }
-            "its certificate was revoked"
+            "its certificate was revoked, or its authority was removed"
         };
         let peer = Peer { address, listener, encrypted: true, certified };
         tokio::select! {

@@ -4,6 +4,7 @@
 //! includes those of administrators, because two clusters may trust the same authority.
 
 use quorate_client::{CertificateRevocation, ChangeAccessRequest, Principal};
+use quorate_proto::reserved::NODES_PRINCIPAL;
 use quorate_tls::presented::CertificateId;
 use serde::Serialize;
 
@@ -21,12 +22,15 @@ pub struct RevokedCertificate {
 }
 
 impl RevokedCertificate {
-    /// Those of this principal that have not expired.
+    /// Those of this principal that have not expired. Those of nodes are left out, because a node's certificate
+    /// admits it only to its own cluster.
     pub fn unexpired(principal: &Principal, now_ms: u64) -> impl Iterator<Item = Self> {
         let has_expired = move |id: &str| {
             id.parse::<CertificateId>().is_ok_and(|id| id.not_after < now_ms / 1000)
         };
-        let ids = principal.revoked_certificates.iter().filter(move |id| !has_expired(id));
+        let is_client = principal.name != NODES_PRINCIPAL;
+        let ids =
+            principal.revoked_certificates.iter().filter(move |id| is_client && !has_expired(id));
         ids.map(|id| Self { principal: principal.name.clone(), id: id.clone() })
     }
 
