@@ -32,7 +32,7 @@ pub enum CertCommand {
     Renew(RenewArgs),
     /// Check that certificates, keys and authorities match and are valid
     Check(CheckArgs),
-    /// Revoke a client's certificate in the cluster
+    /// Revoke the certificate of a client or a node
     Revoke(RevokeCertificateArgs),
 }
 
@@ -168,21 +168,25 @@ pub struct CheckArgs {
     pub min_days: u32,
 }
 
-/// Revoke a client's certificate in the cluster.
+/// Revoke the certificate of a client or a node.
 #[derive(Clone, Debug, Args)]
 #[command(after_help = "Examples:\n  \
     quorate cert revoke certs/client-billing.pem\n  \
+    quorate cert revoke old-node-2.pem\n  \
     quorate cert revoke --principal billing --id 3fa2c1d0e4b5a697-1830297600\n\n\
     Nodes refuse the certificate at once, also on open connections and through Kafka gateways. \
     The principal keeps its rules, tokens and other certificates. This can't be undone; quorate \
     access show lists it until a week after its expiry. If some nodes can't confirm the change, \
     the command lists them and exits with 3. It needs the permission access and format level 14, \
-    and refuses the certificate that it uses itself.")]
+    and refuses the certificate that it uses itself. It covers the other sites like quorate access \
+    revoke.\n\n\
+    A node's certificate needs an administrator and format level 15, and is refused while a member \
+    still presents it.")]
 pub struct RevokeCertificateArgs {
     /// The certificate; its key is not needed
     #[arg(value_name = "FILE", required_unless_present = "id", conflicts_with_all = ["id", "principal"])]
     pub file: Option<PathBuf>,
-    /// Instead of a file: the principal that the certificate names
+    /// Instead of a file: the principal that the certificate names, or quorate.nodes for a node's
     #[arg(long, value_name = "NAME", requires = "id")]
     pub principal: Option<String>,
     /// Its id, as quorate cert show and the alarms print it

@@ -1,6 +1,7 @@
 //! `quorate access`: who may do what.
 //!
 //! - `copy`: takes over the principals of another cluster.
+//! - `revoke`: takes access away, at every site.
 //! - `caller`: which principal this command is.
 //! - `logins`: adds, revokes and finds the logins of JWTs.
 //! - `text`: principals as people read them.
@@ -8,27 +9,24 @@
 mod caller;
 mod copy;
 mod logins;
+pub(super) mod revoke;
 mod text;
 
 use quorate_client::{
     AccessRule, AccessToken, ChangeAccessRequest, GetAccessResponse, Principal, TokenHash,
 };
 use quorate_kit::{
-    access::{Access, Change, Changed, is_removed},
+    access::{Access, Change, Changed, Withdrawal, is_removed},
     exit::{Exit, Failure},
     options::Global,
     output::{Output, units},
+    profile, shell,
 };
 use quorate_proto::groups::name_groups;
 use serde_json::json;
 
 use super::cert::files::Staged;
-use crate::args::{
-    AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, RevokeArgs, TokenArgs,
-};
-
-/// The shortest beginning of a hash that names a token.
-const MIN_ID: usize = 4;
+use crate::args::{AccessCommand, AddPrincipalArgs, EnforceArgs, ExplainArgs, TokenArgs};
 
 /// Runs the command.
 ///
@@ -43,9 +41,9 @@ pub async fn run(
     match command {
         AccessCommand::List => list(&access, output).await?,
         AccessCommand::Show { name } => show(&access, name, output).await?,
-        AccessCommand::Add(args) => return add(&access, args, output).await,
+        AccessCommand::Add(args) => return add(&access, args, global, output).await,
         AccessCommand::Token(args) => return token(&access, args, output).await,
-        AccessCommand::Revoke(args) => return revoke(&access, args, output).await,
+        AccessCommand::Revoke(args) => return revoke::run(&access, args, global, output).await,
         AccessCommand::Copy(args) => return copy::run(&access, args, global, output).await,
         AccessCommand::Explain(args) => return explain(&access, args, output).await,
         AccessCommand::Whoami => caller::show(global, output).await?,
@@ -137,8 +135,14 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
     actions.dedup();
 }
 
-async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result<Exit, Failure> {
+async fn add(
+    access: &Access,
+    args: &AddPrincipalArgs,
+    global: &Global,
+    output: Output,
+) -> Result<Exit, Failure> {
     let before = std::cell::Cell::new(None);
+    let taken = std::cell::Cell::new(None);
     let edit = |old: Option<&Principal>, table: &GetAccessResponse| {
         let old = old.filter(|old| !is_removed(old));
         before.set(old.map(|old| text::rules(&old.rules)));
@@ -161,13 +165,26 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
         if args.no_sponsor {
             new.sponsor = Some(String::new());
         }
+        taken.set(old.filter(|old| args.only && old.rules != new.rules).map(|old| {
+            let from = profile::word_for(global);
+            revoke::Taken {
+                withdrawal: Withdrawal::Rules { old: old.clone(), new: new.clone() },
+                command: format!(
+                    "quorate access copy --from {from} --principal {}",
+                    shell::word(&args.name)
+                ),
+            }
+        }));
         let limit = args.appends_per_s.or(args.bytes_per_s).or(args.stored_bytes);
         // Others lose what `own` names.
         let excludes = args.rules.iter().flat_map(|rule| &rule.actions).any(|it| it == "own");
         let may_restrict = excludes || (old.is_some() && (args.only || limit.is_some()));
         Ok(if may_restrict { Change::Set(new) } else { Change::Extend(new) })
     };
-    let changed = access.change(&args.name, edit).await?;
+    let changed = access.change(&args.name, edit).await;
+    let elsewhere = revoke::at_other_sites(taken.take(), &changed, global, output).await;
+    let changed =
+        changed.map_err(|failure| logins::explain_refusal(failure, &args.name, &args.logins))?;
     match before.take() {
         None => output.note(&format!("created the new principal {}", args.name)),
         Some(rules) if args.only => {
@@ -183,7 +200,8 @@ async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result
     let mut document = text::document(&changed.principal);
     // The cluster decides the sponsor, so the request doesn't show it.
     document.as_object_mut().expect("it has fields").remove("sponsor");
-    finish_grant(&changed, document, what, output)
+    let document = revoke::with_other_sites(document, &elsewhere);
+    Ok(elsewhere.exit(finish_grant(&changed, document, what, output)?))
 }
 
 async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit, Failure> {
@@ -224,50 +242,6 @@ async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit
     output.note(&format!("{valid}. It is shown only now; keep it secret."));
     document["token"] = json!(token.secret());
     finish_grant(&changed, document, || line, output)
-}
-
-/// The token that `wanted` names: the beginning of its hash, or itself.
-fn find(principal: &Principal, wanted: &str) -> Result<TokenHash, Failure> {
-    let wanted = match wanted.parse::<AccessToken>() {
-        Ok(token) => units::hex(&token.sha256()),
-        Err(_) => wanted.to_ascii_lowercase(),
-    };
-    let is_wanted = |token: &&TokenHash| units::hex(&token.sha256).starts_with(&wanted);
-    let mut found = principal.tokens.iter().filter(is_wanted);
-    match (found.next(), found.next()) {
-        (Some(token), None) if wanted.len() >= MIN_ID => Ok(token.clone()),
-        (None, _) => Err(Failure::refused(format!("{} has no such token", principal.name))),
-        _ => Err(Failure::refused("this could be several tokens; give more of the id")),
-    }
-    .map_err(|failure| failure.advise(format!("quorate access show {} lists them", principal.name)))
-}
-
-async fn revoke(access: &Access, args: &RevokeArgs, output: Output) -> Result<Exit, Failure> {
-    let edit = |old: Option<&Principal>, table: &GetAccessResponse| {
-        let old = old.ok_or_else(|| unknown(&args.name))?;
-        if let Some(login) = &args.login {
-            return logins::revoke(old, login, table).map(Change::Set);
-        }
-        let Some(token) = &args.token else { return Ok(Change::Remove(old.clone())) };
-        let (mut new, revoked) = (old.clone(), find(old, token)?);
-        new.tokens.retain(|token| *token != revoked);
-        Ok(Change::Set(new))
-    };
-    let changed = access.change(&args.name, edit).await?;
-    let credential = args.token.as_ref().map(|_| "token").or(args.login.as_ref().map(|_| "login"));
-    let what = match credential {
-        Some(credential) => format!("the {credential} of {} is revoked\n", args.name),
-        None => format!("{} has no permissions left\n", args.name),
-    };
-    let document = json!({
-        "principal": args.name,
-        "revision": changed.revision,
-        "unconfirmed_nodes": changed.unconfirmed_nodes,
-    });
-    match credential {
-        Some(_) => finish_credential(&changed.unconfirmed_nodes, &document, || what, output),
-        None => finish(&changed.unconfirmed_nodes, &document, || what, output),
-    }
 }
 
 /// Like [`finish`], but a change that takes nothing away has succeeded even if some lack it.

@@ -1,6 +1,6 @@
 use quorate_client::AccessRule;
 
-use super::*;
+use super::{revoke::find, *};
 
 fn principal() -> (Principal, AccessToken) {
     let known = AccessToken::generate();

@@ -4,21 +4,28 @@ use std::path::Path;
 
 use quorate_client::GetAccessResponse;
 use quorate_kit::{
-    access::{Access, RevokedCertificate, has_action, is_removed},
+    access::{Access, RevokedCertificate, Withdrawal, has_action, is_removed},
     exit::{Exit, Failure},
     options::Global,
     output::Output,
 };
+use quorate_proto::reserved::NODES_PRINCIPAL;
 use quorate_tls::identity::Identity;
 use serde_json::json;
 
 use super::files;
-use crate::{args::RevokeCertificateArgs, commands::access::finish_credential};
+use crate::{
+    args::RevokeCertificateArgs,
+    commands::access::{
+        finish_credential,
+        revoke::{Taken, at_other_sites, with_other_sites},
+    },
+};
 
 /// Revokes the certificate.
 ///
 /// # Errors
-/// It is no client's certificate, or the cluster refuses the change.
+/// It is no client's or node's certificate, or the cluster refuses the change.
 pub async fn run(
     args: &RevokeCertificateArgs,
     global: &Global,
@@ -32,13 +39,19 @@ pub async fn run(
         _ => unreachable!("the parser requires a file, or a principal and an id"),
     };
     let RevokedCertificate { principal, id } = &certificate;
+    let is_node = principal == NODES_PRINCIPAL;
     let edit = |table: &GetAccessResponse| {
-        Ok((
-            RevokedCertificate::request(std::slice::from_ref(&certificate)),
-            remarks(table, principal),
-        ))
+        let remarks = if is_node { node_remarks(table)? } else { remarks(table, principal) };
+        Ok((RevokedCertificate::request(std::slice::from_ref(&certificate)), remarks))
     };
-    let (done, remarks) = Access::new(global, output)?.update(None, edit).await?;
+    let updated = Access::new(global, output)?.update(None, edit).await;
+    // A node's certificate admits it only to its own cluster.
+    let taken = (!is_node).then(|| Taken {
+        withdrawal: Withdrawal::Certificate(certificate.clone()),
+        command: format!("quorate {}", certificate.subcommand()),
+    });
+    let elsewhere = at_other_sites(taken, &updated, global, output).await;
+    let (done, remarks) = updated?;
     remarks.iter().for_each(|remark| output.note(remark));
     let document = json!({
         "principal": principal,
@@ -47,7 +60,8 @@ pub async fn run(
         "unconfirmed_nodes": done.unconfirmed_nodes,
     });
     let text = || format!("the certificate {id} of {principal} is revoked\n");
-    finish_credential(&done.unconfirmed_nodes, &document, text, output)
+    let document = with_other_sites(document, &elsewhere);
+    Ok(elsewhere.exit(finish_credential(&done.unconfirmed_nodes, &document, text, output)?))
 }
 
 fn in_file(file: &Path) -> Result<RevokedCertificate, Failure> {
@@ -58,20 +72,32 @@ fn in_file(file: &Path) -> Result<RevokedCertificate, Failure> {
         return Err(refused("this is an authority's certificate")
             .advise("replace the authority; see the manual, \"Rotating credentials\""));
     }
-    if let Some(Identity::Node { .. }) = certificate.identity {
-        return Err(refused(
-            "this is a node's certificate, and the cluster stores only revocations of clients'",
-        )
-        .advise(
-            "put it on the revocation list (tls.crl) of every node. To make clients refuse it \
-                 too, replace the authority; see the manual, \"Rotating credentials\"",
+    let principal = match certificate.identity {
+        Some(Identity::Node { .. }) => NODES_PRINCIPAL,
+        _ => certificate.principal().ok_or_else(|| {
+            refused("the certificate names no principal and no node").advise(format!(
+                "if it is a node's, run quorate cert revoke --principal {NODES_PRINCIPAL} --id {}",
+                certificate.id
+            ))
+        })?,
+    };
+    Ok(RevokedCertificate { principal: principal.to_owned(), id: certificate.id.to_string() })
+}
+
+/// What the revocation of a node's certificate doesn't cover.
+fn node_remarks(table: &GetAccessResponse) -> Result<Vec<String>, Failure> {
+    // Logins need the same level. A leader of release 0.9.0 would store the revocation, and ignore it.
+    if !table.allows_logins {
+        let what = "revoking a node's certificate needs format level 15; nothing was revoked";
+        return Err(Failure::refused(what).advise(
+            "upgrade all nodes; if one has upgrade.hold, run quorate upgrade finish. Until then, use tls.crl",
         ));
     }
-    let principal = certificate.principal().ok_or_else(|| {
-        refused("the certificate names no principal")
-            .advise("put it on the revocation list (tls.crl) of every node")
-    })?;
-    Ok(RevokedCertificate { principal: principal.to_owned(), id: certificate.id.to_string() })
+    Ok(vec![
+        "! clients still take its holder for a node until you replace the authority; see the manual, \
+         \"Rotating credentials\""
+            .to_owned(),
+    ])
 }
 
 /// What the revocation doesn't cover in the cluster with this table.
@@ -94,9 +120,5 @@ fn remarks(table: &GetAccessResponse, name: &str) -> Vec<String> {
                 .to_owned(),
         );
     }
-    remarks.push(
-        "this holds in one cluster; at another site, revoke it too, or copy the principals again"
-            .to_owned(),
-    );
     remarks
 }

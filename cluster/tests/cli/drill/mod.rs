@@ -4,6 +4,7 @@ mod archive;
 mod link;
 mod logins;
 mod principals;
+mod revocations;
 mod verify;
 
 use std::{fs, path::PathBuf};

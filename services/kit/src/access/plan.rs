@@ -148,12 +148,14 @@ pub(super) fn by_name(snapshot: &Snapshot) -> BTreeMap<&String, &Principal> {
     existing.map(|principal| (&principal.name, principal)).collect()
 }
 
+/// Each action that the principal's rules name, with its logs.
+pub(super) fn grants(principal: &Principal) -> BTreeSet<[&String; 2]> {
+    let rules = principal.rules.iter();
+    rules.flat_map(|rule| rule.actions.iter().map(move |action| [action, &rule.logs])).collect()
+}
+
 /// Whether both have the same permissions, limits and sponsor.
 fn is_alike(one: &Principal, other: &Principal) -> bool {
-    fn grants(principal: &Principal) -> BTreeSet<[&String; 2]> {
-        let rules = principal.rules.iter();
-        rules.flat_map(|rule| rule.actions.iter().map(move |action| [action, &rule.logs])).collect()
-    }
     let limits = |of: &Principal| [of.appends_per_s, of.bytes_per_s, of.stored_bytes];
     grants(one) == grants(other) && limits(one) == limits(other) && one.sponsor == other.sponsor
 }
