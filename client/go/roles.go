@@ -2,6 +2,7 @@ package quorate
 
 import (
 	"bytes"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,8 +20,8 @@ type role struct {
 	site     int
 	link     *admin.LinkStatus
 	reported time.Time
-	// The site keeps the logs that it wrote when the link ended.
-	deleted bool
+	// 0 while the link exists. Otherwise its place among the site's deleted links, where the latest has 1.
+	ended int
 	// Calls went to this site while it was the writer.
 	used bool
 	// The site was promoted by force after the client had used the other one.
@@ -32,7 +33,14 @@ type role struct {
 // A site writes a log if it is the source of all its links that cover the log, and no other site has a later term of
 // one of them. A switch opens the new site only after everything was copied, so a client that moves at that moment
 // finds all its records, sequences and claims there.
-type roles struct{ all []*role }
+//
+// The logs of a deleted link stay with the site that wrote them last. Sites report such links, so that new clients make
+// the same choice as those that saw the deletion.
+type roles struct {
+	all []*role
+	// Every site has answered at least once.
+	complete bool
+}
 
 // Where a log is written.
 type location struct {
@@ -57,24 +65,35 @@ func matchesPattern(pattern, log string) bool {
 	return pattern == log
 }
 
+func (r *roles) learnLink(site int, link *admin.LinkStatus, ended int, now time.Time) {
+	at := slices.IndexFunc(r.all, func(one *role) bool { return one.site == site && one.link.Id == link.Id })
+	if at < 0 {
+		at = len(r.all)
+		r.all = append(r.all, &role{site: site})
+	}
+	known := r.all[at]
+	known.reported = now
+	known.ended = ended
+	isUsedPeer := func(one *role) bool { return one.site != site && one.link.Id == link.Id && one.used }
+	if link.Forced && link.Term > known.link.GetTerm() && slices.ContainsFunc(r.all, isUsedPeer) {
+		known.mayHideLoss = true
+	}
+	if link.Term >= known.link.GetTerm() {
+		known.link = link
+	}
+}
+
+// Adds the deleted links in the answer of one node of a site. The latest is first.
+func (r *roles) learnEnded(site int, links []*admin.LinkStatus, now time.Time) {
+	for at, link := range links {
+		r.learnLink(site, link, at+1, now)
+	}
+}
+
 // Adds the answer of one node of a site. Answers may arrive in any order.
 func (r *roles) learn(site int, links []*admin.LinkStatus, now time.Time) {
 	for _, link := range links {
-		at := slices.IndexFunc(r.all, func(one *role) bool { return one.site == site && one.link.Id == link.Id })
-		if at < 0 {
-			at = len(r.all)
-			r.all = append(r.all, &role{site: site})
-		}
-		known := r.all[at]
-		known.reported = now
-		known.deleted = false
-		isUsedPeer := func(one *role) bool { return one.site != site && one.link.Id == link.Id && one.used }
-		if link.Forced && link.Term > known.link.GetTerm() && slices.ContainsFunc(r.all, isUsedPeer) {
-			known.mayHideLoss = true
-		}
-		if link.Term >= known.link.GetTerm() {
-			known.link = link
-		}
+		r.learnLink(site, link, 0, now)
 	}
 	var kept []*role
 	for _, one := range r.all {
@@ -82,7 +101,7 @@ func (r *roles) learn(site int, links []*admin.LinkStatus, now time.Time) {
 			if !r.isSource(one) {
 				continue
 			}
-			one.deleted = true
+			one.ended = math.MaxInt
 		}
 		kept = append(kept, one)
 	}
@@ -90,12 +109,13 @@ func (r *roles) learn(site int, links []*admin.LinkStatus, now time.Time) {
 }
 
 // Forgets the links from further sites to clusters that the client doesn't use. They say nothing about the first
-// site's logs of the same names.
+// site's logs of the same names. Neither does a deleted link to such a cluster.
 func (r *roles) keepAmong(clusterIDs [][]byte) {
 	r.all = slices.DeleteFunc(r.all, func(one *role) bool {
 		isPeer := func(id []byte) bool { return id == nil || bytes.Equal(id, one.link.PeerClusterId) }
-		return one.site != 0 && !slices.ContainsFunc(clusterIDs, isPeer)
+		return (one.site != 0 || one.ended > 0) && !slices.ContainsFunc(clusterIDs, isPeer)
 	})
+	r.complete = !slices.ContainsFunc(clusterIDs, func(id []byte) bool { return id == nil })
 }
 
 func (r *roles) isSource(one *role) bool {
@@ -103,29 +123,39 @@ func (r *roles) isSource(one *role) bool {
 	return one.link.Role == admin.LinkRole_LINK_ROLE_SOURCE && !slices.ContainsFunc(r.all, isLater)
 }
 
-// Where a call about a log goes. Remembers that the client relies on that site's history.
-func (r *roles) choose(log string) location {
+// The roles that decide about a log: each site's links that cover it, or else the last that did.
+func (r *roles) deciding(log string) []*role {
 	var covering []*role
 	for _, one := range r.all {
 		if slices.ContainsFunc(one.link.Patterns, func(pattern string) bool { return matchesPattern(pattern, log) }) {
 			covering = append(covering, one)
 		}
 	}
+	return slices.DeleteFunc(slices.Clone(covering), func(one *role) bool {
+		return slices.ContainsFunc(covering, func(other *role) bool { return other.site == one.site && other.ended < one.ended })
+	})
+}
+
+// Where a call about a log goes. Remembers that the client relies on that site's history.
+func (r *roles) choose(log string) location {
+	covering := r.deciding(log)
 	var writer, latest *role
 	for _, one := range covering {
 		if one.mayHideLoss {
 			return location{site: one.site, link: one.link.Name, promoted: true}
 		}
-		if latest == nil || one.link.Term > latest.link.Term {
+		// A silent site may be the last writer of a deleted link.
+		awaitsWriter := one.ended == 0 || !r.complete
+		if awaitsWriter && (latest == nil || one.link.Term > latest.link.Term) {
 			latest = one
 		}
 		objects := func(other *role) bool { return other.site == one.site && !r.isSource(other) }
-		if !slices.ContainsFunc(covering, objects) && (writer == nil || writer.deleted && !one.deleted) {
+		if !slices.ContainsFunc(covering, objects) && (writer == nil || writer.ended > 0 && one.ended == 0) {
 			writer = one
 		}
 	}
 	switch {
-	case latest == nil:
+	case writer == nil && latest == nil:
 		return location{}
 	case writer == nil:
 		// The site that was sealed last has the most records.

@@ -167,3 +167,14 @@ func TestCallAfterATimeoutBeginsAtAnotherNode(t *testing.T) {
 		}
 	}
 }
+
+func TestRealDeletedLinkLeavesANewClientWithTheLastWriter(t *testing.T) {
+	eu, us := startSites(t)
+	us.at("mirror", "switch", "dr", "--from", eu.profile())
+	us.at("mirror", "delete", "dr", "--from", eu.profile(), "--keep-copies")
+	_, err := eu.clientWithSite(us).Append(t.Context(), "{a}/in", quorate.Text("new"))
+	check(t, err)
+	if old, last := eu.at("read", "{a}/in"), us.at("read", "{a}/in"); old != "" || last != "new\n" {
+		t.Fatalf("the first site has %q, and the last writer %q", old, last)
+	}
+}

@@ -154,6 +154,7 @@ func (s *surveyor) ask(to endpoint) *Error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.clusterIDs[to.site] = answer.ClusterId
+	s.roles.learnEnded(to.site, answer.EndedLinks, time.Now())
 	s.roles.learn(to.site, answer.Links, time.Now())
 	s.roles.keepAmong(s.clusterIDs)
 	return nil

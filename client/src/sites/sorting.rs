@@ -95,7 +95,8 @@ impl Sorting {
                 None => clusters.push(Cluster { answer, addresses: vec![address] }),
             }
         }
-        let links = clusters.iter().flat_map(|cluster| &cluster.answer.links);
+        let answers = clusters.iter().map(|cluster| &cluster.answer);
+        let links = answers.flat_map(|answer| answer.links.iter().chain(&answer.ended_links));
         let peers: Vec<_> = links.map(|link| link.peer_cluster_id.clone()).collect();
         let are_linked = clusters.iter().all(|cluster| peers.contains(&cluster.answer.cluster_id));
         if !are_linked || !(2..=MAX_SITES).contains(&clusters.len()) {

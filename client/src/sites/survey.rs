@@ -182,7 +182,9 @@ impl Sites {
     fn learn(&self, site: usize, answer: WhoAmIResponse) {
         let state = &mut *self.state();
         state.contacts[site].cluster_id = Some(answer.cluster_id);
-        state.roles.learn(site, answer.links, runtime::now());
+        let now = runtime::now();
+        state.roles.learn_ended(site, answer.ended_links, now);
+        state.roles.learn(site, answer.links, now);
         let ids = state.contacts.iter().map(|contact| contact.cluster_id.clone());
         if let Some(ids) = ids.collect::<Option<Vec<_>>>() {
             state.roles.keep_among(&ids);

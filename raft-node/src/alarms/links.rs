@@ -57,6 +57,15 @@ pub struct Link {
     pub must_rejoin: bool,
     #[serde(skip)]
     pub has_just_skipped: bool,
+    /// The source's cursors have replaced some of the mirror's own.
+    #[serde(skip)]
+    pub has_replaced_cursors: bool,
+    /// At a source: the mirror should have had a full copy by this time.
+    #[serde(skip)]
+    pub awaits_copy: bool,
+    /// At a source: the bound on loss that waits for the mirror to catch up.
+    #[serde(skip)]
+    pub suspended_max_loss_ms: Option<u64>,
 }
 
 fn role(row: &LinkStatus) -> &'static str {
@@ -106,13 +115,23 @@ impl Link {
                 .iter()
                 .filter_map(|row| row.skipped_ago_ms)
                 .any(|ms| ms < SKIP_ALARM_MS),
+            has_replaced_cursors: rows.iter().any(|row| !row.replaced_cursors.is_empty()),
             has_partial_topic: rows.iter().any(|row| !row.partial_topics.is_empty()),
             diverged: copies.iter().any(|row| row.diverged),
+            awaits_copy: sources.iter().any(|row| row.awaits_copy),
+            suspended_max_loss_ms: sources
+                .iter()
+                .filter_map(|row| row.suspended_max_loss_ms)
+                .find(|ms| *ms != 0),
         }
     }
 
     /// What is wrong, if this node has known no age for `unknown_ms`.
-    fn trouble(&self, node: NodeId, unknown_ms: u64) -> Option<String> {
+    pub(super) fn trouble(&self, node: NodeId, unknown_ms: u64) -> Option<String> {
+        // That has its own alarm, and starting the runner wouldn't help.
+        if self.diverged {
+            return None;
+        }
         if self.role == "forced" {
             return Some("was promoted by force, and the other site has not rejoined".to_owned());
         }
@@ -181,6 +200,11 @@ pub(super) fn diverged(links: &[Link]) -> Option<String> {
 pub(super) struct Unproven(BTreeMap<String, Instant>);
 
 impl Unproven {
+    /// For how long the link's age has been unknown, going by the last call of [`Self::alarm`].
+    pub(super) fn unknown_ms(&self, link: &Link, now: Instant) -> u64 {
+        self.0.get(&link.name).map_or(0, |at| (now - *at).as_millis() as u64)
+    }
+
     /// The text of the alarm. It names every affected link, because clients merge alarms of the same kind, and omits the
     /// runners' texts, because the status page needs no login.
     pub(super) fn alarm(&mut self, links: &[Link], node: NodeId, now: Instant) -> Option<String> {
@@ -189,8 +213,7 @@ impl Unproven {
             |link: &Link| (link.name.clone(), self.0.get(&link.name).copied().unwrap_or(now));
         self.0 = unknown.map(since).collect();
         let clause = |link: &Link| {
-            let unknown_ms = self.0.get(&link.name).map_or(0, |at| (now - *at).as_millis() as u64);
-            Some(format!("{} {}", link.name, link.trouble(node, unknown_ms)?))
+            Some(format!("{} {}", link.name, link.trouble(node, self.unknown_ms(link, now))?))
         };
         let clauses: Vec<String> = links.iter().filter_map(clause).collect();
         (!clauses.is_empty()).then(|| format!("Link {}.", clauses.join("; link ")))
@@ -259,6 +282,7 @@ pub(crate) mod tests {
             source("confirmed", 30_000, false),
             LinkStatus { max_age_ms: 0, ..copy("lax", 0, Some(u64::MAX)) },
             copy("old", 0, Some(60_001)),
+            LinkStatus { diverged: true, ..copy("diverged", 0, Some(60_001)) },
             source("promoted", 0, true),
             source("refusing", 31_000, false),
         ];

@@ -4,7 +4,7 @@ use quorate_proto::admin::v1::{LinkRole, LinkStatus};
 use quorate_state_machine::{
     access::{Logs, Principal},
     copy::LEAP,
-    mirror::Link,
+    mirror::{ENDING_TERM, Link, Role},
     outcome::Refused,
     store::ReadView,
     types::{GroupId, LogName},
@@ -18,12 +18,6 @@ pub(super) fn roles(
     context: &Context,
     principal: Option<&Principal>,
 ) -> Result<Vec<LinkStatus>, ApiError> {
-    let is_visible = |pattern: &&String| {
-        principal.is_none_or(|principal| {
-            let mut allowed = principal.rules.iter().map(|rule| &rule.logs);
-            Logs::parse(pattern).is_ok_and(|linked| allowed.any(|logs| overlap(logs, &linked)))
-        })
-    };
     let summary = |rows: &[LinkStatus]| {
         let latest = rows.iter().max_by_key(|row| row.term).expect("a chunk is not empty");
         let copies = rows.iter().filter(|row| row.role() == LinkRole::Copy);
@@ -31,7 +25,7 @@ pub(super) fn roles(
         LinkStatus {
             name: latest.name.clone(),
             id: latest.id,
-            patterns: latest.patterns.iter().filter(is_visible).cloned().collect(),
+            patterns: visible(latest.patterns.iter().map(String::as_str), principal),
             role: latest.role,
             peer_cluster_id: latest.peer_cluster_id.clone(),
             term: latest.term,
@@ -40,7 +34,53 @@ pub(super) fn roles(
             ..LinkStatus::default()
         }
     };
-    Ok(links::statuses(context)?.chunk_by(|a, b| a.id == b.id).map(summary).collect())
+    let mut rows = links::statuses(context)?;
+    // Clients would take the promotion of kept copies for a failover.
+    rows.retain(|row| row.term != ENDING_TERM);
+    Ok(rows.chunk_by(|a, b| a.id == b.id).map(summary).collect())
+}
+
+/// Like [`roles`], for the deleted links that are not among those `in_force`. The latest is first.
+pub(super) fn ended_roles(
+    context: &Context,
+    principal: Option<&Principal>,
+    in_force: &[LinkStatus],
+) -> Result<Vec<LinkStatus>, ApiError> {
+    let mut ended: Vec<Link> = Vec::new();
+    for group in context.replicas.local_groups() {
+        for link in group.view()?.ended_links()? {
+            match ended.iter_mut().find(|known| known.key.id == link.key.id) {
+                Some(known) if known.term < link.term => *known = link,
+                Some(_) => {}
+                None => ended.push(link),
+            }
+        }
+    }
+    ended.retain(|link| in_force.iter().all(|row| row.id != link.key.id));
+    let row = |link: &Link| LinkStatus {
+        name: link.key.name.as_str().to_owned(),
+        id: link.key.id,
+        patterns: visible(link.key.patterns.iter().map(|pattern| &**pattern), principal),
+        role: if link.role == Role::Copy { LinkRole::Copy } else { LinkRole::Source }.into(),
+        peer_cluster_id: link.peer.to_vec().into(),
+        term: link.term,
+        forced: link.forced,
+        ..LinkStatus::default()
+    };
+    Ok(ended.iter().map(row).collect())
+}
+
+fn visible<'a>(
+    patterns: impl Iterator<Item = &'a str>,
+    principal: Option<&Principal>,
+) -> Vec<String> {
+    let is_visible = |pattern: &&str| {
+        principal.is_none_or(|principal| {
+            let mut allowed = principal.rules.iter().map(|rule| &rule.logs);
+            Logs::parse(pattern).is_ok_and(|linked| allowed.any(|logs| overlap(logs, &linked)))
+        })
+    };
+    patterns.filter(is_visible).map(str::to_owned).collect()
 }
 
 fn overlap(one: &Logs, other: &Logs) -> bool {

@@ -2,7 +2,7 @@
 //!
 //! The SDK sends each call about a topic to the site that writes it. The gateways' own logs belong
 //! to no link, so all gateways keep them at the source of the link between their sites, and move
-//! when that changes.
+//! when that changes. After the deletion of the link, they stay with its last source.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -64,29 +64,37 @@ impl Reports {
         known.or_else(|| self.0.iter().position(Option::is_none))
     }
 
-    /// Of several links between the sites, the first by name counts.
+    /// Of several links between the sites, the first by name counts. Without any, the last deleted one does.
     fn newest(&self) -> Option<Newest<'_>> {
-        let mut all = Vec::new();
-        for (site, who) in self.0.iter().enumerate() {
-            for row in who.iter().flat_map(|who| &who.links) {
-                all.extend(self.site_of(&row.peer_cluster_id).map(|peer| Newest {
-                    row,
-                    site,
-                    peer,
-                }));
-            }
-        }
-        let first =
-            all.iter().map(|link| link.row).min_by_key(|row| (row.name.as_str(), row.id))?;
+        let mut all = self.between_sites(|who| &who.links);
+        let ended = self.between_sites(|who| &who.ended_links);
+        let first = all.iter().map(|link| link.row).min_by_key(|row| (row.name.as_str(), row.id));
+        let first = first.or(ended.first().map(|link| link.row))?;
+        all.extend(ended);
         all.retain(|link| link.row.id == first.id);
         all.into_iter().max_by_key(|link| (link.row.term, link.is_open()))
+    }
+
+    fn between_sites(&self, rows: fn(&WhoAmIResponse) -> &Vec<LinkStatus>) -> Vec<Newest<'_>> {
+        let mut all = Vec::new();
+        for (site, who) in self.0.iter().enumerate() {
+            for row in who.iter().flat_map(rows) {
+                let peer = self.site_of(&row.peer_cluster_id);
+                all.extend(peer.map(|peer| Newest { row, site, peer }));
+            }
+        }
+        all
+    }
+
+    /// The links of all sites, including the deleted ones.
+    fn all_links(&self) -> impl Iterator<Item = &LinkStatus> {
+        self.0.iter().flatten().flat_map(|who| who.links.iter().chain(&who.ended_links))
     }
 
     /// Whether no link covers the topic, while the origin is not the site that writes.
     fn is_left_at_origin(&self, topic: &str) -> bool {
         let has_left_origin = self.newest().is_some_and(|link| link.home().site != link.origin());
-        let links = self.0.iter().flatten().flat_map(|who| &who.links);
-        let mut covered = links.flat_map(|link| &link.patterns);
+        let mut covered = self.all_links().flat_map(|link| &link.patterns);
         has_left_origin && !covered.any(|pattern| patterns::matches(pattern, topic))
     }
 
@@ -101,8 +109,7 @@ impl Reports {
         let covers =
             |link: &&LinkStatus| link.patterns.iter().any(|logs| patterns::matches(logs, topic));
         let has_successor = |link: &LinkStatus| {
-            let mut all = self.0.iter().flatten().flat_map(|who| &who.links);
-            all.any(|new| {
+            self.all_links().any(|new| {
                 new.id == link.id && new.term > link.term && new.role() == LinkRole::Source
             })
         };
@@ -212,6 +219,11 @@ impl Sites {
         self.are_several() && self.reports.lock().is_left_at_origin(topic)
     }
 
+    /// Whether a site was promoted by force, and the other one has not rejoined.
+    pub fn has_lost_a_site(&self) -> bool {
+        self.reports.lock().newest().is_some_and(|link| link.row.forced)
+    }
+
     /// Whether a link of this name connects two of the sites, so that one of them writes its logs.
     pub fn has_link(&self, name: &str) -> bool {
         self.are_several() && self.reports.lock().has_link(name)
@@ -297,7 +309,8 @@ pub(crate) async fn sort_endpoints(global: &Global) -> Global {
     let mut clusters = BTreeMap::<Bytes, Vec<&str>>::new();
     let mut peers = Vec::new();
     for (url, who) in join_all(answers).await.into_iter().flatten() {
-        peers.extend(who.links.into_iter().map(|link| link.peer_cluster_id));
+        let links = who.links.into_iter().chain(who.ended_links);
+        peers.extend(links.map(|link| link.peer_cluster_id));
         clusters.entry(who.cluster_id).or_default().push(url);
     }
     let mut sites: Vec<Global> =
@@ -367,6 +380,18 @@ mod tests {
         assert_eq!(superseded(promoted, "outside"), [false, false]);
         assert_eq!(superseded([Some((Copy, 2)), Some((Copy, 1))], "linked.a"), [false, false]);
         assert_eq!(superseded([Some((Source, 1)), None], "linked.a"), [false, false]);
+    }
+
+    #[test]
+    fn the_last_source_of_a_deleted_link_stays_the_home() {
+        for sites in [[Some((Copy, 2)), Some((Source, 2))], [Some((Copy, 2)), None]] {
+            let mut reports = reports(sites);
+            for who in reports.0.iter_mut().flatten() {
+                who.ended_links = std::mem::take(&mut who.links);
+            }
+            let link = reports.newest().unwrap();
+            assert_eq!((link.home().site, link.origin()), (1, 0), "{sites:?}");
+        }
     }
 
     #[test]

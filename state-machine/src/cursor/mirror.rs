@@ -171,6 +171,27 @@ pub(crate) fn check<V: View>(
     Ok(over.map(|(what, _, limit)| Refused::TooManyCursors { log, what, limit }))
 }
 
+/// The names and positions of the copy's own cursors that [`update`] is about to replace.
+pub(crate) fn conflicting<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+    update: &LogUpdate,
+) -> Result<Vec<(String, Offset)>, ViewError> {
+    let mut names = BTreeSet::new();
+    for (name, _) in &update.cursors {
+        names.extend(if name.is_page() { retries::copy::owner(name) } else { Some(name.as_str()) });
+    }
+    let mut conflicting = Vec::new();
+    for name in names {
+        if is_local(session, of, name)?
+            && let Some(own) = apply::load(session, of, name)?
+        {
+            conflicting.push((name.to_owned(), own.position));
+        }
+    }
+    Ok(conflicting)
+}
+
 /// Stores the checked cursors of an update. `next_claim`: above all claims that the source's log has granted.
 pub(crate) fn update<V: View>(
     session: &mut Session<'_, V>,

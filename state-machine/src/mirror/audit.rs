@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 
-use super::{Link, Role};
+use super::{ENDING_TERM, Link, Role};
 use crate::{
     access::{self, AUDIT_LOG},
     apply::{Context, Session},
@@ -16,9 +16,6 @@ use crate::{
     types::Batch,
     view::{View, ViewError},
 };
-
-/// The term of the promotion with which `quorate mirror delete` keeps the copies.
-const ENDING_TERM: u64 = 1 << 52;
 
 fn event(before: Option<&Link>, after: Option<&Link>) -> Option<&'static str> {
     let Some(before) = before else { return Some("created") };

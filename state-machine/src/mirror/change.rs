@@ -16,6 +16,8 @@ use crate::{
 const CHANGE_LINK: u8 = 30;
 /// [`CHANGE_LINK`], with topics' patterns and the changes from [`LinkChange::Extend`] on.
 const CHANGE_LINK_TOPICS: u8 = 64;
+/// [`CHANGE_LINK_TOPICS`], with [`LinkChange::Suspend`].
+const SUSPEND_BOUND: u8 = 79;
 
 /// Changes the group's part of a link. Each change may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -81,6 +83,10 @@ pub enum LinkChange {
     Revive {
         peer: [u8; 16],
     },
+    /// This bound on loss applies once the mirror has caught up, unless one is in force. 0: none does.
+    Suspend {
+        max_loss_ms: u64,
+    },
 }
 
 impl LinkChange {
@@ -115,11 +121,18 @@ pub(super) fn copied_number(number: u64) -> Result<u64, Malformed> {
 }
 
 impl Replicated for ChangeLink {
-    const KINDS: Kinds =
-        &[(CHANGE_LINK, FormatLevel::MIRRORS), (CHANGE_LINK_TOPICS, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[
+        (CHANGE_LINK, FormatLevel::MIRRORS),
+        (CHANGE_LINK_TOPICS, FormatLevel::SAFEGUARDS),
+        (SUSPEND_BOUND, FormatLevel::SERVICE),
+    ];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(if self.concerns_topics() { CHANGE_LINK_TOPICS } else { CHANGE_LINK });
+        out.push(match self.change {
+            LinkChange::Suspend { .. } => SUSPEND_BOUND,
+            _ if self.concerns_topics() => CHANGE_LINK_TOPICS,
+            _ => CHANGE_LINK,
+        });
         self.key.encode(out);
         let (kind, numbers): (u8, &[u64]) = match self.change {
             LinkChange::Create { .. } => (0, &[]),
@@ -138,6 +151,7 @@ impl Replicated for ChangeLink {
             LinkChange::Retire => (23, &[]),
             LinkChange::Revive { .. } => (24, &[]),
             LinkChange::Notify(notice) => (30, &[notice as u64]),
+            LinkChange::Suspend { max_loss_ms } => (40, &[max_loss_ms]),
         };
         out.push(kind);
         numbers.iter().for_each(|number| put_varint(out, *number));
@@ -152,7 +166,7 @@ impl Replicated for ChangeLink {
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let key = LinkKey::read(input, kind == CHANGE_LINK_TOPICS)?;
+        let key = LinkKey::read(input, kind != CHANGE_LINK)?;
         let number = |input: &mut Input<'_>| copied_number(input.varint()?);
         let change = match input.u8()? {
             0 => LinkChange::Create {
@@ -187,6 +201,7 @@ impl Replicated for ChangeLink {
             30 if kind == CHANGE_LINK_TOPICS => {
                 LinkChange::Notify(Notice::with_number(input.varint()?)?)
             }
+            40 if kind == SUSPEND_BOUND => LinkChange::Suspend { max_loss_ms: input.varint()? },
             _ => return Err(Malformed("a change of a link that this build does not know")),
         };
         Ok(Self { key, change })
@@ -220,6 +235,7 @@ impl Replicated for ChangeLink {
                 notes::follow(session, self.change, before.as_ref(), link);
                 super::recovery::follow(session, context, self.change, before.as_ref(), link)?;
             }
+            super::ended::follow(session, before.as_ref(), after.as_deref())?;
             audited = audit::record(session, context, before.as_ref(), after.as_deref())?;
         }
         Ok(done.map(|(link, renamed)| (link, renamed, audited)))

@@ -14,6 +14,9 @@ use crate::{
 /// A link's name has the rules of a cursor's.
 pub type LinkName = CursorName;
 
+/// The term of the promotion with which `quorate mirror delete` keeps the copies.
+pub const ENDING_TERM: u64 = 1 << 52;
+
 const FORM: u8 = 1;
 /// The row about links, if one has a topic's pattern.
 const FORM_TOPICS: u8 = 2;

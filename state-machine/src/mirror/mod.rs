@@ -11,15 +11,19 @@
 //! - `recovery`: a source that went back in time, a new peer, and an old site that returns late.
 //! - `site_local`: the logs that belong to no link.
 //! - `loss`: the bound on what a source may have that its mirror lacks; `contact`: where it counts from.
+//! - `suspension`: that bound, while the mirror catches up after a promotion or with a new peer.
 //! - `handover`: the claims and producers that applications need after a switch.
 //! - `holds`: how cursors of the mirror's site delay trims.
-//! - `audit`, `notes`: what is recorded for operators.
+//! - `ended`: which site wrote the logs of a deleted link.
+//! - `audit`, `notes`, `conflicts`: what is recorded for operators.
 
 mod ages;
 mod audit;
 pub(crate) mod change;
 pub(crate) mod commands;
+pub(crate) mod conflicts;
 pub(crate) mod contact;
+pub(crate) mod ended;
 mod handover;
 pub(crate) mod holds;
 pub(crate) mod link;
@@ -30,13 +34,15 @@ mod reshape;
 mod roles;
 pub(crate) mod runner;
 pub(crate) mod site_local;
+pub(crate) mod suspension;
 mod update;
 
 pub(crate) use self::roles::restart_copies;
 pub use self::{
+    conflicts::ReplacedCursor,
     contact::Contact,
     handover::Handover,
-    link::{Fork, Link, LinkKey, LinkLimits, LinkName, Role},
+    link::{ENDING_TERM, Fork, Link, LinkKey, LinkLimits, LinkName, Role},
     loss::Moment,
     notes::Notice,
     reshape::{Following, KeptRows, Reshape},

@@ -314,6 +314,8 @@ fn write<V: View>(
         producer.store(session, &mut log)?;
     }
     attributes::store(session, &mut log, source.attributes.as_ref())?;
+    let replaced = cursor::mirror::conflicting(session, log.incarnation, update)?;
+    super::conflicts::note(session, link.key.id, &update.name, replaced)?;
     cursor::mirror::update(session, log.incarnation, update, source.next_claim)?;
     if is_new {
         crate::archive::standing::hold_new_log(session, &update.name, &log)?;

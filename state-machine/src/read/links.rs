@@ -5,7 +5,10 @@ use std::ops::ControlFlow::{Break, Continue};
 use super::Reader;
 use crate::{
     keys,
-    mirror::{Contact, Fork, Link, LinkKey, Moment, Notice, contact, loss, notes, runner},
+    mirror::{
+        Contact, Fork, Link, LinkKey, Moment, Notice, ReplacedCursor, conflicts, contact, ended,
+        loss, notes, runner, suspension,
+    },
     types::{LogName, TimestampMs},
     view::{View, ViewError},
 };
@@ -20,6 +23,16 @@ impl<V: View> Reader<V> {
         Link::decode_all(&row).map_err(ViewError::damaged("the row about links"))
     }
 
+    /// The last links that were deleted, as they were then, the latest first. One may have come back since.
+    pub fn ended_links(&self) -> Result<Vec<Link>, ViewError> {
+        ended::decode(self.view.get(&ended::key())?.as_deref())
+    }
+
+    /// The last of this copy's own cursors that the source's have replaced, oldest first.
+    pub fn replaced_cursors(&self, link: &LinkKey) -> Result<Vec<ReplacedCursor>, ViewError> {
+        conflicts::decode(self.view.get(&conflicts::key(link.id))?.as_deref())
+    }
+
     /// The moment of the last entry.
     #[must_use]
     pub fn moment(&self) -> Moment {
@@ -30,6 +43,11 @@ impl<V: View> Reader<V> {
     pub fn unconfirmed_ms(&self, link: &LinkKey) -> Result<Option<u64>, ViewError> {
         let row = self.view.get(&loss::key(link.id))?;
         Ok(loss::decode(row.as_deref())?.map(|(since, _)| self.moment().ms_since(since)))
+    }
+
+    /// The bound on loss that applies once the link's mirror has caught up, or 0.
+    pub fn suspended_max_loss_ms(&self, link: &LinkKey) -> Result<u64, ViewError> {
+        suspension::decode(self.view.get(&suspension::key(link.id))?.as_deref())
     }
 
     /// The last contact with the link's mirror that an entry has recorded.

@@ -2,6 +2,7 @@
 
 mod clients;
 mod commands;
+mod conflicts;
 mod contact;
 mod document;
 mod ending;

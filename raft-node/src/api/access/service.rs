@@ -221,6 +221,7 @@ impl Admin {
         let groups = self.context.replicas.local_groups().into_iter();
         let voters = groups.map(|group| group.voter_count()).filter(|count| *count > 0).min();
         let jwt = caller.jwt.as_ref();
+        let links = crate::api::sites::roles(&self.context, principal)?;
         Ok(wire::WhoAmIResponse {
             expires_in_ms: jwt.map(|jwt| jwt.expires_in_ms(access.wall_ms())),
             login: jwt.map(|jwt| jwt.login().clone()),
@@ -229,7 +230,8 @@ impl Admin {
             quotas: Some(quotas.unwrap_or_default()),
             exclusive: Some(wire::ExclusiveNames { patterns }),
             rules: Some(wire::CallerRules { rules: rules.collect() }),
-            links: crate::api::sites::roles(&self.context, principal)?,
+            ended_links: crate::api::sites::ended_roles(&self.context, principal, &links)?,
+            links,
             name: name.map(ToString::to_string).unwrap_or_default(),
             administrator,
             cluster_id: self.context.cluster.to_vec().into(),

@@ -1,7 +1,7 @@
 //! What operators and runners are shown of a link.
 
 use quorate_proto::{
-    admin::v1::{LinkNotice, LinkRole, LinkStatus, RunnerStatus},
+    admin::v1::{LinkNotice, LinkRole, LinkStatus, ReplacedCursor, RunnerStatus},
     patterns,
 };
 use quorate_state_machine::{
@@ -16,6 +16,24 @@ use crate::api::{
     errors::{self, ApiError},
     logs,
 };
+
+/// How long a replaced cursor is reported. Its consumers fail in the meantime, so a day is enough.
+const REPLACED_CURSOR_SHOWN_MS: u64 = 24 * 3_600_000;
+
+fn replaced_cursors(
+    view: &ReadView,
+    link: &Link,
+    wall: TimestampMs,
+) -> Result<Vec<ReplacedCursor>, ApiError> {
+    let mut all = view.replaced_cursors(&link.key)?;
+    all.retain(|replaced| view.age_at(replaced.at, wall) < REPLACED_CURSOR_SHOWN_MS);
+    let to_wire = all.into_iter().map(|replaced| ReplacedCursor {
+        log: replaced.log.to_string(),
+        cursor: replaced.cursor,
+        offset: replaced.position.0,
+    });
+    Ok(to_wire.collect())
+}
 
 /// The link's topics that begin in this group, and of which the peer gets only some partitions.
 fn partial_topics(group: GroupId, view: &ReadView, link: &Link) -> Result<Vec<String>, ApiError> {
@@ -77,6 +95,9 @@ pub(super) fn status(
         skipped_ago_ms: view.last_skip(&link.key)?.map(|moment| view.age_at(moment, wall)),
         partial_topics: partial_topics(group, view, link)?,
         refused_patterns: Vec::new(),
+        suspended_max_loss_ms: (view.level() >= FormatLevel::SERVICE)
+            .then_some(view.suspended_max_loss_ms(&link.key)?),
+        replaced_cursors: replaced_cursors(view, link, wall)?,
     })
 }
 

@@ -10,7 +10,7 @@ use quorate_kit::{
     sdk, shell,
     target::{self, Destructive},
 };
-use quorate_proto::groups::name_groups;
+use quorate_proto::{admin::v1::ReplacedCursor, groups::name_groups};
 use serde_json::{Value, json};
 
 use super::{other_profile, time};
@@ -50,6 +50,7 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
         state
             .into_iter()
             .chain(partial(link, &from))
+            .chain(replaced(link))
             .chain(expiring(link))
             .reduce(|first, second| format!("{first} {second}"))
     };
@@ -67,22 +68,60 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
     })
 }
 
+/// What a promotion or a change of source has done to the bound on loss.
+pub(super) fn lifted_bound(max_loss_ms: u64, resumes: bool) -> String {
+    let fate = match resumes {
+        true => "is suspended until the mirror has caught up",
+        false => "was switched off; set it again when the mirror has caught up",
+    };
+    format!("--max-loss ({}) {fate}.\n", time(max_loss_ms))
+}
+
+/// The bound on loss that waits for the mirror in some of a source's groups.
+fn suspended_max_loss_ms(link: &Link) -> Option<u64> {
+    let bounds = link.groups.iter().filter_map(|row| row.suspended_max_loss_ms);
+    bounds.max().filter(|ms| *ms > 0 && link.role != Role::Copy)
+}
+
 fn document((link, attention): &(&Link, Option<String>)) -> Value {
     let runner = link.runner.as_ref();
     json!({
         "name": link.name, "role": link.role.as_str(), "term": link.term, "patterns": link.patterns,
         "peer_cluster_id": uuid::Uuid::from_slice(&link.peer_cluster_id).ok(),
         "max_age_ms": link.limits.max_age_ms, "max_loss_ms": link.limits.max_loss_ms,
+        "suspended_max_loss_ms": suspended_max_loss_ms(link),
         "age_ms": link.age_ms, "unconfirmed_ms": link.unconfirmed_ms,
         "last_contact_ms": link.contact.filter(|it| !it.none_yet).map(|it| it.silent_ms),
         "token_expires_ms": token_expires_ms(link),
         "behind_records": runner.and_then(|runner| runner.behind_records),
         "skipped_records": link.skipped_records, "partial_topics": partial_topics(link),
+        "replaced_cursors": replaced_document(link),
         "attention": attention.as_deref().map(target::qualify),
         "runner": runner.map(|runner| &runner.name),
         "runner_silent_ms": runner.map(|runner| runner.silent_ms),
         "problem": runner.map(|runner| &runner.problem).filter(|text| !text.is_empty()),
     })
+}
+
+fn replaced_cursors(link: &Link) -> Vec<ReplacedCursor> {
+    link.groups.iter().flat_map(|row| row.replaced_cursors.clone()).collect()
+}
+
+fn replaced_document(link: &Link) -> Vec<Value> {
+    let document =
+        |it: &ReplacedCursor| json!({ "log": it.log, "cursor": it.cursor, "offset": it.offset });
+    replaced_cursors(link).iter().map(document).collect()
+}
+
+fn replaced(link: &Link) -> Option<String> {
+    let mut all = replaced_cursors(link);
+    let ReplacedCursor { log, cursor, offset } = all.pop()?;
+    let others = if all.is_empty() { String::new() } else { format!(", and {} more", all.len()) };
+    Some(format!(
+        "Within the last day, the source's cursors have replaced the mirror's own of the same names: \
+         {cursor:?} of log {log:?}, at offset {offset}{others}. Give their consumers other cursors, \
+         which begin at those offsets. --output json lists them all."
+    ))
 }
 
 fn token_expires_ms(link: &Link) -> Option<u64> {
@@ -208,7 +247,8 @@ fn attention(link: &Link, groups: u32, from: &str) -> Option<String> {
              {rejoin}."
         ),
         Role::Copy if link.groups.iter().any(|row| row.diverged) => format!(
-            "The source has gone back in time; it may have been started from old copies of its disks. \
+            "The source has gone back in time; it may have been started from old copies of its disks, or \
+             a log was restored from an earlier point. \
              Nothing is copied. To continue with this site's records, run \
              `{promote}`, and let the source rejoin. To continue with \
              the source's, run `{follow}`. Both \
@@ -264,7 +304,10 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
             link.age_ms.map(time).or_else(|| (link.role == Role::Copy).then(|| "unknown".into())),
             runner.and_then(|runner| runner.behind_records).map(units::grouped),
             Some(units::grouped(link.skipped_records)),
-            Some(link.limits.max_loss_ms).filter(|ms| *ms > 0).map(time),
+            match suspended_max_loss_ms(link) {
+                Some(ms) => Some(format!("{} (suspended)", time(ms))),
+                None => Some(link.limits.max_loss_ms).filter(|ms| *ms > 0).map(time),
+            },
             link.contact.map(last_contact),
             runner.map(|runner| escaped(runner.name.as_bytes())),
             Some(link.patterns.join(",")),
