@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use kafka_protocol::{
     ResponseError::{self, *},
     messages::{
-        MetadataRequest, OffsetForLeaderEpochRequest,
+        CreateTopicsRequest, MetadataRequest, OffsetForLeaderEpochRequest,
+        create_topics_request::CreatableTopic,
         metadata_request::MetadataRequestTopic,
         offset_for_leader_epoch_request::{OffsetForLeaderPartition, OffsetForLeaderTopic},
     },
@@ -246,7 +247,7 @@ fn just_after_a_switch_a_member_leaves_at_its_first_attempt() {
 }
 
 #[test]
-fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
+fn no_topic_is_created_at_a_lost_site_and_one_at_the_mirror_gets_a_warning() {
     let (eu, us) = Site::pair();
     let mut runner = us.mirror("dr", &eu, "linked.*");
     let gateway = Gateway::start(&us, &["--other-site", &eu.profile]);
@@ -257,7 +258,19 @@ fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
     gateway.connect().create_topic("linked.new", 1, &[]);
 
     us.wait("the gateway to move", |_| has_printed(&gateway, "moving the broker"));
-    gateway.connect().create_topic("outside", 1, &[]);
+    let create = |name| {
+        let new = CreatableTopic::default().with_name(topic(name));
+        let new = new.with_num_partitions(1).with_replication_factor(-1);
+        let request = CreateTopicsRequest::default().with_topics(vec![new]).with_timeout_ms(30_000);
+        result(gateway.connect().call(5, &request).topics[0].error_code)
+    };
+    assert_eq!(["refused", "early"].map(create), [Err(PolicyViolation), Err(TopicAlreadyExists)]);
+    let automatic = gateway.connect().call(9, &lookup("refused", true));
+    assert_eq!(result(automatic.topics[0].error_code), Err(UnknownTopicOrPartition));
+    eu.fails(&["log", "describe", "refused"], 1);
+
+    us.ok(&["mirror", "rejoin", "dr", "--from", &eu.profile, "--discard-lost"]);
+    us.wait("the gateway to see the rejoin", |_| create("outside").is_ok());
     eu.wait("the automatic creation", |_| {
         gateway.connect().call(9, &lookup("automatic", true)).topics[0].error_code == 0
     });
@@ -267,6 +280,19 @@ fn a_gateway_warns_of_a_new_topic_that_stays_at_the_old_site() {
     eu.fails(&["log", "describe", "linked.new"], 1);
     let is_named = |name| has_printed(&gateway, &format!("no link covers the topic {name:?}"));
     assert_eq!(names.map(is_named), [false, false, true, true]);
+}
+
+#[test]
+fn a_new_gateway_uses_the_last_source_of_a_deleted_link() {
+    let (eu, us) = Site::pair();
+    eu.ok(&["topic", "create", TOPIC, "--partitions", "2"]);
+    us.mirror("dr", &eu, TOPIC).stop();
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);
+    us.ok(&["mirror", "delete", "dr", "--from", &eu.profile, "--keep-copies"]);
+    let gateway = Gateway::start(&eu, &["--other-site", &us.profile]);
+    assert_eq!(gateway.connect().append(LOG, (-1, -1, -1), &["r"]), Ok(0));
+    assert_eq!([eu.next_offset(LOG), us.next_offset(LOG)], [0, 1]);
+    us.ok(&["log", "describe", "_kafka/brokers"]);
 }
 
 #[test]

@@ -12,6 +12,7 @@ use kafka_protocol::{
     },
 };
 use quorate_client::topic::{Settings, Topic, TopicError, check_count, check_name};
+use quorate_proto::reserved::KAFKA_INTERNAL_TOPICS;
 use uuid::Uuid;
 
 use super::{
@@ -28,9 +29,6 @@ use crate::{call::Call, refusal::Refusal};
 /// The first version of CreateTopics whose answer has ids.
 const IDS_SINCE: i16 = 7;
 
-/// The topics in which Kafka keeps its own state.
-const KAFKAS_OWN: [&str; 3] = ["__consumer_offsets", "__transaction_state", "__share_group_state"];
-
 pub(crate) async fn create_topics(
     call: &Call,
     request: CreateTopicsRequest,
@@ -40,6 +38,13 @@ pub(crate) async fn create_topics(
     let create = |asked| async move {
         let topic = plan(asked, defaults)?;
         let topics = topics_to_change(call, topic.name()).await?.dry_run(validate_only);
+        if let Err(refusal) = check_site(call, topic.name()) {
+            // A client that only makes sure of its topic must still learn that it exists.
+            return Err(match topics.dry_run(true).create(&topic).await {
+                Err(exists @ TopicError::Exists(_)) => Refusal::from(exists),
+                _ => refusal,
+            });
+        }
         let warning = warn_if_left_at_origin(call, topic.name());
         let created = changed(call, topic.name(), topics.create(&topic).await);
         created.map_err(|refusal| match warning.filter(|_| is_outage(&refusal)) {
@@ -77,7 +82,7 @@ pub(crate) async fn create_topics(
 /// Refuses the names of Kafka's own topics. A monitor would read an ordinary topic of such a name, and report no
 /// groups and no error. One that exists already stays usable.
 pub(super) fn check_creatable(name: &str) -> Result<(), Refusal> {
-    if !KAFKAS_OWN.contains(&name) {
+    if !KAFKA_INTERNAL_TOPICS.contains(&name) {
         return Ok(());
     }
     let message = format!(
@@ -85,6 +90,21 @@ pub(super) fn check_creatable(name: &str) -> Result<(), Refusal> {
          Ask for groups' offsets and for transactions with an admin client instead"
     );
     Err(Refusal::new(ResponseError::InvalidTopicException, message))
+}
+
+/// Refuses a new topic that would be at the old site of a forced promotion, which may never return.
+/// The promoted site can't take it, because the old one may have a topic of that name.
+pub(super) fn check_site(call: &Call, name: &str) -> Result<(), Refusal> {
+    let sites = &call.gateway.sites;
+    if !sites.is_left_at_origin(name) || !sites.has_lost_a_site() {
+        return Ok(());
+    }
+    let message = format!(
+        "no link covers the topic {name:?}, so it would belong to the site that was given up in a \
+         forced promotion; nothing was created. Choose a name that the link's patterns cover, let \
+         that site rejoin, or restart the gateways with only the promoted site"
+    );
+    Err(Refusal::new(ResponseError::PolicyViolation, message))
 }
 
 /// Tells the operator if a new topic of this name would not be at the site that writes, and returns that text.

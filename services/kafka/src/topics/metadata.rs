@@ -30,7 +30,7 @@ use super::{
     Identified,
     announced::Later,
     cache::{Summary, is_outage},
-    create::{check_creatable, warn_if_left_at_origin},
+    create::{check_creatable, check_site, warn_if_left_at_origin},
     defaults::{self, BrokerSettings},
     each::before,
     survey::{Survey, find_if_down},
@@ -260,7 +260,6 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
             if !defaults.creates_topics() {
                 return Err(refusal);
             }
-            warn_if_left_at_origin(call, name);
             match create_missing(call, name, &defaults).await {
                 Ok(()) => topics.current(call, name).await,
                 Err(refusal) if is_outage(&refusal) => Err(refusal),
@@ -278,6 +277,8 @@ async fn look_up(call: &Call, name: &str, create: bool) -> Result<Summary, Refus
 
 async fn create_missing(call: &Call, name: &str, defaults: &BrokerSettings) -> Result<(), Refusal> {
     check_creatable(name)?;
+    check_site(call, name)?;
+    warn_if_left_at_origin(call, name);
     let topic = Topic::inheriting(name, defaults.partitions(), Settings::default(), defaults);
     match topics_to_change(call, name).await?.create(&topic).await {
         Ok(()) | Err(TopicError::Exists(_)) => Ok(()),
