@@ -67,6 +67,12 @@ pub enum Error {
          `quorate mirror status` at their site shows how to continue"
     )]
     Diverged(String),
+    /// A log of the source continues from an earlier point, and its copy has unsaved records after that.
+    #[error(
+        "the source's log {log:?} was restored without the records from offset {offset} on, which \
+         the copy has"
+    )]
+    Restored { log: String, offset: u64 },
     /// The sink of a rejoin failed.
     #[error("the lost records could not be saved, so the old site keeps them: {0}")]
     Save(std::io::Error),
@@ -94,6 +100,11 @@ impl Error {
     pub(crate) fn is_replaced_token(&self) -> bool {
         let Self::Client(error) = self else { return false };
         error.kind() == ErrorKind::NotAuthenticated && error.is_retryable()
+    }
+
+    /// Whether the source lacks records that were copied from it.
+    pub(crate) fn shows_divergence(&self) -> bool {
+        matches!(self, Self::Restored { .. }) || self.kind() == Some(ErrorKind::BadPosition)
     }
 
     /// Whether the link is no longer as the caller found it.

@@ -14,9 +14,10 @@ use quorate_client::copy::{
 use crate::{
     Error, Limits, Loss, LostLog, LostTopic, Mirror, Result, Sink,
     agreement::{Comparison, fork_between},
-    links::limits_of,
+    links::{limits_of, wanted_max_loss_ms},
     loss::{Measured, compare},
     packer::known_log,
+    rings::refuse_ring_of_three,
     site::{Site, is_copy},
 };
 
@@ -30,8 +31,10 @@ pub struct Surplus {
     pub trimmed: BTreeMap<String, Range<u64>>,
     /// The source's logs get new incarnations, because it has gone back in time and uses offsets again.
     pub forks_source: bool,
-    /// The bound on loss that is switched off, or 0.
+    /// The copy's bound on loss, or 0. It doesn't apply while the copy catches up.
     pub max_loss_ms: u64,
+    /// The source has that bound, and applies it once the copy has caught up.
+    pub keeps_max_loss: bool,
 }
 
 struct Plan {
@@ -89,12 +92,17 @@ impl Plan {
     }
 
     fn surplus(self) -> Surplus {
-        let max_loss_ms = self.copy.rows[0].max_loss_ms;
+        let max_loss_ms = wanted_max_loss_ms(&self.copy.rows[0]);
         Surplus {
             loss: self.measured.loss,
             trimmed: self.trimmed,
             forks_source: self.forks_source,
             max_loss_ms,
+            keeps_max_loss: self
+                .source
+                .rows
+                .iter()
+                .any(|row| row.suspended_max_loss_ms.is_some() && wanted_max_loss_ms(row) > 0),
         }
     }
 }
@@ -140,7 +148,7 @@ impl Mirror {
             plan.measured.save(&plan.copy, sink).await?;
             plan.source.change(follow(&copy), |_| true).await?;
         }
-        Ok(Some(Surplus { max_loss_ms: copy.rows[0].max_loss_ms, ..plan.surplus() }))
+        Ok(Some(Surplus { max_loss_ms: wanted_max_loss_ms(&copy.rows[0]), ..plan.surplus() }))
     }
 
     /// `was_peer`: whether `other` was the copy's source before this operation, if that has begun.
@@ -157,6 +165,7 @@ impl Mirror {
         }
         let was_peer = was_peer.unwrap_or_else(|| is_peer(&copy, &source));
         let patterns = &copy.rows[0].patterns;
+        refuse_ring_of_three(&source, &copy, patterns)?;
         let old_logs = copy.list().await?.logs;
         let new_logs = source.list_matching(patterns).await?.logs;
         let mut forks: Vec<_> = old_logs
@@ -227,7 +236,8 @@ fn check_roles(copy: &Site, source: &Site) -> Result<()> {
     Err(Error::State(why))
 }
 
-/// Gives the source its half of the copy's link, in the groups that lack it.
+/// Gives the source its half of the copy's link, in the groups that lack it. The bound on loss
+/// begins suspended, because it would stop the source until the copy has caught up.
 async fn add_link(source: &Site, copy: &Site) -> Result<()> {
     let row = &copy.rows[0];
     let key = source.key_with(row.id, &row.patterns);
@@ -236,9 +246,20 @@ async fn add_link(source: &Site, copy: &Site) -> Result<()> {
         role: LinkRole::Source.into(),
         limits: Some(Limits { max_loss_ms: 0, ..limits_of(row) }),
     };
+    // A bound has no effect at a site that takes no appends.
+    let max_loss_ms =
+        if source.only_passes_on(&row.patterns) { 0 } else { wanted_max_loss_ms(row) };
     for group in 0..source.groups {
-        if source.rows.iter().all(|row| row.group != group) {
-            source.client.change_link(group, &key, Change::Create(create.clone())).await?;
+        let half = match source.rows.iter().find(|row| row.group == group) {
+            // The source's own limits count, unless an interrupted attempt has created its half.
+            Some(half) if is_peer(copy, source) && half.term >= copy.term() => continue,
+            Some(half) => Some(half.clone()),
+            None => {
+                source.client.change_link(group, &key, Change::Create(create.clone())).await?.link
+            }
+        };
+        if max_loss_ms > 0 && half.is_some_and(|half| half.suspended_max_loss_ms == Some(0)) {
+            source.client.change_link(group, &key, Change::SuspendMaxLossMs(max_loss_ms)).await?;
         }
     }
     Ok(())

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `site` | one cluster's rows of a link, and what they allow |
 //! | `links`, `ending`, `status` | creating, changing and deleting links; what all nodes know about them |
+//! | `rings` | refusing a link after which no site could write |
 //! | `packer` | turns cuts into requests, keeping atomic changes together; no I/O |
 //! | `run` | one runner's turn at a link: a lane for each source group, a prover for each target node |
 //! | `service` | the runner: standby, direction, outages |
@@ -34,6 +35,7 @@ mod observation;
 mod packer;
 pub mod planted;
 mod retired;
+mod rings;
 mod run;
 mod service;
 mod site;

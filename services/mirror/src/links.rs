@@ -9,12 +9,27 @@ use quorate_proto::patterns;
 
 use crate::{
     Error, Limits, Mirror, Result,
-    site::{Site, is_copy, overlap},
+    rings::refuse_ring,
+    site::{Site, is_copy},
     topics::check_whole,
 };
 
 pub(crate) fn limits_of(row: &LinkStatus) -> Limits {
     Limits { max_loss_ms: row.max_loss_ms, max_age_ms: row.max_age_ms }
+}
+
+/// The bound on loss that the link has, whether it is in force or suspended. 0: none.
+pub(crate) fn wanted_max_loss_ms(row: &LinkStatus) -> u64 {
+    row.max_loss_ms.max(row.suspended_max_loss_ms())
+}
+
+/// Sets the limits at one site. A suspended bound on loss stays, unless `max_loss_ms` was given.
+async fn apply(site: &Site, limits: Limits, max_loss_ms: Option<u64>) -> Result<()> {
+    if max_loss_ms == Some(0) {
+        site.change(Change::SuspendMaxLossMs(0), |row| row.suspended_max_loss_ms() > 0).await?;
+    }
+    site.change(Change::SetLimits(limits), |_| true).await?;
+    Ok(())
 }
 
 impl Mirror {
@@ -42,7 +57,7 @@ impl Mirror {
         }
         check_bound(&source, patterns, limits.max_loss_ms)?;
         if copy.rows.is_empty() {
-            refuse_ring(&source, &copy, patterns)?;
+            refuse_ring(&source, &copy, patterns).await?;
         }
         let mut created = false;
         // The copy is first, because it may refuse. A source with a bound on loss would then stop its writers.
@@ -81,8 +96,8 @@ impl Mirror {
         let (copy, source) = if is_copy(&here.rows[0]) { (here, other) } else { (other, here) };
         check_bound(&source, &source.rows[0].patterns, max_loss_ms.unwrap_or(0))?;
         let limits = changed(&source, max_loss_ms, max_age_ms);
-        copy.change(Change::SetLimits(limits), |_| true).await?;
-        source.change(Change::SetLimits(limits), |_| true).await?;
+        apply(&copy, limits, max_loss_ms).await?;
+        apply(&source, limits, max_loss_ms).await?;
         Ok(limits)
     }
 }
@@ -117,34 +132,6 @@ async fn refuse_existing_logs(copy: &Site, patterns: &[String]) -> Result<()> {
     }
 }
 
-/// Refuses to make `copy` a mirror of logs that `source` gets from it through a third site. A node
-/// refuses a ring of two sites itself, and the two ends of a link can't see one of four or more.
-fn refuse_ring(source: &Site, copy: &Site, patterns: &[String]) -> Result<()> {
-    for outgoing in copy.others.iter().filter(|row| !is_copy(row)) {
-        let closes_ring = |incoming: &&LinkStatus| {
-            is_copy(incoming)
-                && incoming.peer_cluster_id == outgoing.peer_cluster_id
-                && have_common_logs(patterns, &outgoing.patterns, &incoming.patterns)
-        };
-        if let Some(incoming) = source.others.iter().find(closes_ring) {
-            return Err(Error::State(format!(
-                "link {:?} would close a ring with the links {:?} and {:?}, so no site could write \
-                 its logs; nothing was changed. Choose other patterns, or delete one of those links",
-                copy.name, outgoing.name, incoming.name
-            )));
-        }
-    }
-    Ok(())
-}
-
-/// Whether some name matches a pattern of each list.
-fn have_common_logs(first: &[String], second: &[String], third: &[String]) -> bool {
-    first.iter().any(|a| {
-        let mut shared = second.iter().filter(|b| overlap(a, b));
-        shared.any(|b| third.iter().any(|c| overlap(a, c) && overlap(b, c)))
-    })
-}
-
 /// The bound works by refusing appends at the link's source.
 fn check_bound(source: &Site, patterns: &[String], max_loss_ms: u64) -> Result<()> {
     if max_loss_ms == 0 || !source.only_passes_on(patterns) {
@@ -175,6 +162,6 @@ pub async fn set_limits(
     let site = Site::read(site, name, true).await?.complete()?;
     check_bound(&site, &site.rows[0].patterns, max_loss_ms.unwrap_or(0))?;
     let limits = changed(&site, max_loss_ms, max_age_ms);
-    site.change(Change::SetLimits(limits), |_| true).await?;
+    apply(&site, limits, max_loss_ms).await?;
     Ok(limits)
 }

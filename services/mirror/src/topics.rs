@@ -164,6 +164,10 @@ impl Mirror {
             } else if !is_interrupted {
                 return Ok(added);
             }
+            if has_more {
+                let new: Vec<_> = more.iter().filter(|it| !stored.contains(it)).cloned().collect();
+                crate::rings::refuse_ring(&source, &copy, &new).await?;
+            }
             // Only a group of the format level that extensions need shows its contact.
             if has_more && source.rows.iter().any(|row| row.contact.is_none()) {
                 return Err(Error::State(

@@ -84,3 +84,24 @@ fn a_rejoin_finds_by_content_where_the_old_site_went_back() {
     let _runner = eu.run("dr", &us, &[]);
     await_words(&eu, "l", "a b c d e");
 }
+
+#[test]
+fn a_restore_of_an_earlier_point_cuts_the_copy_only_when_its_records_are_saved() {
+    let (eu, us) = Site::pair();
+    let archive = eu.path("archive").display().to_string();
+    put(&eu, "l", "a b");
+    eu.ok(&["archive", "run", "--once", "--hold-bytes", "0", "--to", &archive]);
+    put(&eu, "l", "c d");
+    us.mirror("dr", &eu, "l").stop();
+    eu.ok(&["log", "delete", "l", "--yes"]);
+    eu.ok(&["restore", "--yes", "--logs", "l", "--from", &archive]);
+    put(&eu, "l", "X");
+
+    let runner = run_until_stopped(&us, &eu);
+    assert_eq!(words(&us, "l"), "a b c d");
+    let printed = runner.0.output().unwrap();
+    assert!(printed.contains("restored without the records from offset 2"), "{printed}");
+    assert_eq!(saving(&us, "follow", "dr", &eu), "c d");
+    await_words(&us, "l", "a b X");
+    us.wait("no alarm", |_| !has_alarm(&us));
+}

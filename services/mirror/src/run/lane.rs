@@ -96,8 +96,7 @@ impl Run<'_> {
                 Err(Error::PermissionChanged) => return Err(Error::PermissionChanged),
                 Err(error) => error,
             };
-            let has_diverged = error.kind() == Some(ErrorKind::BadPosition);
-            if error.is_outdated() || has_diverged && self.past.follows_forks {
+            if error.is_outdated() || error.shows_divergence() && self.past.follows_forks {
                 return Err(error);
             }
             if !error.is_replaced_token() {
@@ -254,6 +253,9 @@ impl Lane<'_> {
                     return Ok(Error::State("a table has forked".to_owned()));
                 }
                 Some(Ok(response)) => {
+                    if let Err(error) = self.run.check_cuts(self.group, &response).await {
+                        return Ok(error);
+                    }
                     let ends_cut = response.end.is_some();
                     is_first_cut &= !ends_cut;
                     self.copy(response, &mut requested).await?;

@@ -13,6 +13,7 @@ mod past;
 mod problem;
 mod prover;
 mod restriction;
+mod surplus;
 mod ties;
 mod writer;
 
@@ -27,7 +28,7 @@ use futures::{
     future::{BoxFuture, select_all},
 };
 use quorate_client::{
-    Backoff, ErrorKind,
+    Backoff,
     copy::{
         Change, ChangeLinkResponse, Confirm, KnownLog, LinkKey, LinkNotice, LinkStatus,
         ProvenGroup, RunnerStatus, StartRun,
@@ -224,7 +225,7 @@ impl<'a> Run<'a> {
         ])
         .await
         .0;
-        if error.kind() != Some(ErrorKind::BadPosition) {
+        if !error.shows_divergence() {
             return error;
         }
         self.mirror.emit(Event::Problem(error.to_string()));
