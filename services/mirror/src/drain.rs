@@ -6,7 +6,7 @@
 //! reads the tables again after the seal.
 
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     convert::Infallible,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
@@ -152,7 +152,7 @@ impl<'a> Drain<'a> {
             scans.push(table.catch_up(client));
         }
         try_join_all(scans).await?;
-        Ok(tables.iter().flat_map(|table| &table.unfinished).cloned().collect())
+        Ok(tables.iter().flat_map(|table| table.unfinished.keys()).cloned().collect())
     }
 
     /// Keeps the drain rows from expiring, and adds them to new tables.
@@ -209,6 +209,20 @@ impl<'a> Drain<'a> {
     }
 }
 
+/// The ids whose transactions are unfinished, and have not changed since `time_ms`.
+#[cfg(feature = "commands")]
+pub(crate) async fn unfinished_since(
+    site: &Client,
+    time_ms: u64,
+) -> Result<BTreeSet<String>, quorate_client::Error> {
+    let read = |index| async move {
+        let mut table = Watched::new(transaction_table(index));
+        table.catch_up(site).await.map(|()| table.unfinished)
+    };
+    let all = try_join_all((0..TRANSACTION_TABLES).map(read)).await?.into_iter().flatten();
+    Ok(all.filter(|(_, changed_ms)| *changed_ms < time_ms).map(|(id, _)| id).collect())
+}
+
 fn quick(site: &Client) -> Client {
     site.with_timeout(OPTIONAL_TIMEOUT.min(site.timeout()))
 }
@@ -230,12 +244,13 @@ struct Watched {
     incarnation: Option<u64>,
     /// `unfinished` reflects the rows before this offset.
     next_offset: u64,
-    unfinished: BTreeSet<String>,
+    /// The ids, each with the time of its row.
+    unfinished: BTreeMap<String, u64>,
 }
 
 impl Watched {
     fn new(name: String) -> Self {
-        Self { name, incarnation: None, next_offset: 0, unfinished: BTreeSet::new() }
+        Self { name, incarnation: None, next_offset: 0, unfinished: BTreeMap::new() }
     }
 
     fn exists(&self) -> bool {
@@ -277,7 +292,7 @@ impl Watched {
             };
             let id = String::from_utf8_lossy(id).into_owned();
             if !row.deleted && row.headers.iter().any(|(name, _)| name == UNFINISHED) {
-                self.unfinished.insert(id);
+                self.unfinished.insert(id, row.timestamp_ms);
             } else {
                 self.unfinished.remove(&id);
             }

@@ -1,6 +1,7 @@
 //! `quorate drill link`, and the same checks before a switch.
 
 use quorate_client::{AppendOptions, AppendPart, IntoBatch};
+use quorate_local::Process;
 use quorate_proto::route::group_of;
 
 use super::{answer, append, finding, paste_fix, run};
@@ -86,6 +87,29 @@ fn a_switch_does_not_separate_a_queue_from_its_dead_letters() {
     work(&eu, "q/a", &tagged);
     us.ok(&switch);
     work(&us, "q/a", &tagged);
+}
+
+#[test]
+fn an_unused_cursor_of_a_restored_queue_does_not_refuse_a_switch() {
+    let [eu, us] = [1, 2].map(Site::with_groups);
+    let mut queues = (0..100).map(|n| format!("q{n}"));
+    let queue = queues.find(|it| group_of(it, 2) != group_of(&format!("old/{it}"), 2)).unwrap();
+    let failed = format!("{{{queue}}}-failed");
+    let archive = eu.path("archive").display().to_string();
+    append(&eu, &queue, "job\n");
+    run(&eu, &format!("log create {failed}"));
+    let worker = ["consume", &queue, "--cursor", "work", "--shared", "--attempts", "1"];
+    let worker = [&worker[..], &["--dead-letter", &failed, "--", "false"]].concat();
+    let mut process = Process::new(eu.path("worker.log"));
+    process.start(eu.command(&worker)).expect("quorate starts");
+    eu.wait("the dead letter", |eu| eu.next_offset(&failed) == 1);
+    drop(process);
+    run(&eu, &format!("archive run --once --to {archive}"));
+    run(&eu, &format!("restore --yes --from {archive} --logs {queue} --prefix old/"));
+
+    let _runner = us.mirror("dr", &eu, "*");
+    let switched = answer(&us, &["mirror", "switch", "dr", "--from", &eu.profile], 0);
+    finding(&switched, "dead_letters", "another group");
 }
 
 #[test]

@@ -73,3 +73,16 @@ fn a_mirror_reports_its_standby_its_lag_and_a_hanging_source() {
     second.wait(&copy, "a failed read of the source", || second.log().contains("of the source: "));
     second.wait_for_problem(&copy, "other_site_unreachable");
 }
+
+#[test]
+fn a_runner_is_ready_before_its_link_exists_and_then_copies() {
+    let (source, copy) = Site::pair();
+    let args = ["mirror", "run", "dr", "--from", &source.profile];
+    let runner = Monitored::start(&copy, "mirror", copy.command(&args));
+    runner.wait(&copy, "readiness", || runner.common("ready", "") == 1.0);
+    runner.wait(&copy, "the reason", || runner.log().contains("has no link"));
+    source.ok(&["log", "create", "l"]);
+    copy.ok(&["mirror", "create", "dr", "--from", &source.profile, "--logs", "l"]);
+    runner.wait(&copy, "the copy", || copy.quorate(&["log", "describe", "l"]).status.success());
+    runner.wait_until_well(&copy);
+}

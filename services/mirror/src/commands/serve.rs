@@ -8,6 +8,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_client::WhoAmIResponse;
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -19,7 +20,7 @@ use quorate_kit::{
 use serde_json::json;
 
 use super::{args::RunArgs, failover::loss_document, metrics::Meter, sites::Sites};
-use crate::Event;
+use crate::{Error, Event, Mirror};
 
 /// The pause after a site has refused the runner at its start.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -56,10 +57,20 @@ async fn serve(
     let name = args.runner_name.as_ref().unwrap_or(&host_and_pid);
     let observer = meter.clone();
     let mirror = mirror.on_observation(move |seen| observer.lock().expect(UNPOISONED).note(seen));
+    let mut is_absent = true;
     loop {
         let Err(error) = mirror.run(name, service.stopping()).await else { return Ok(()) };
+        // The link may have been created since that attempt, so its absence counts for one more.
+        let was_absent = is_absent;
+        let has_no_link = service.is_monitored() && matches!(error, Error::NoLink(_));
+        is_absent = has_no_link && is_not_created(&mirror).await;
         let cause = meter.lock().expect(UNPOISONED).cause(&error);
-        if !service.is_monitored() || !cause.is_refusal() {
+        if is_absent {
+            // An installation that waits for its runners must be able to go on and create the link.
+            service.set_ready(true);
+        }
+        let may_wait = if has_no_link { is_absent || was_absent } else { cause.is_refusal() };
+        if !service.is_monitored() || !may_wait {
             return Err(sites.failure(error));
         }
         if meter.lock().expect(UNPOISONED).check_has_news() {
@@ -70,6 +81,14 @@ async fn serve(
             () = service.stopping() => return Ok(()),
         }
     }
+}
+
+/// Whether a site lacks the link. Every caller sees the names of links here, so a runner that only
+/// lacks permissions is not taken for one that waits.
+async fn is_not_created(mirror: &Mirror) -> bool {
+    let lacks_link = |who: WhoAmIResponse| who.links.iter().all(|link| link.name != mirror.name);
+    let (here, other) = tokio::join!(mirror.here.who_am_i(), mirror.other.who_am_i());
+    here.is_ok_and(lacks_link) || other.is_ok_and(lacks_link)
 }
 
 async fn connect(args: &RunArgs, global: &Global, service: &Service) -> Result<Sites, Failure> {

@@ -88,6 +88,14 @@ fn a_switch_refuses_new_transactions_and_waits_for_the_open_ones() {
     let mut producer = Producer::start(gateway.connect(), "copier");
     let mut late = Producer::start(gateway.connect(), "late");
     producer.write(&BOTH, "eu");
+    let drill = |timeout| {
+        text(
+            &us.quorate(&["drill", "link", "dr", "--from", &eu.profile, "--timeout", timeout])
+                .stdout,
+        )
+    };
+    us.wait("the drill's warning", |_| drill("2s").contains("\"copier\" have been unfinished"));
+    assert!(!drill("5m").contains("copier"));
     let refusal = us.fails(&switch_from(&eu, &["--timeout", "2s"]), 1);
     assert!(refusal.contains("\"copier\" have not ended within the timeout of 2s"), "{refusal}");
     assert_eq!(

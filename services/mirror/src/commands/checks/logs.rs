@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures::future::join_all;
 use quorate_client::{Consistency, ErrorKind, KAFKA_CURSOR_PREFIX};
 use quorate_kit::{
-    findings::{Report, some_of},
+    findings::{Report, Severity, some_of},
     shell,
 };
 use quorate_proto::reserved::{PROGRESS_CURSOR_PREFIX, is_retry_page};
@@ -29,6 +29,8 @@ struct DeadLetters<'a> {
     log: &'a str,
     /// The workers of a topic reach a log in any group.
     needs_one_group: bool,
+    /// The cursor was restored, and no worker has named a dead-letter log since.
+    is_unused: bool,
 }
 
 fn dead_letters_of(log: &Log) -> impl Iterator<Item = DeadLetters<'_>> {
@@ -43,6 +45,8 @@ fn dead_letters_of(log: &Log) -> impl Iterator<Item = DeadLetters<'_>> {
             cursor: &cursor.name,
             log: target,
             needs_one_group: tie.is_some() || !is_partition,
+            is_unused: !log.info.lineage.is_empty()
+                && log.ties.iter().all(|tie| tie.cursor != cursor.name),
         })
     })
 }
@@ -120,12 +124,13 @@ impl Checks<'_> {
         report.begin("dead_letters");
         let original = self.original();
         for (queue, state) in &original.logs {
-            for DeadLetters { cursor, log, needs_one_group } in dead_letters_of(state) {
+            for DeadLetters { cursor, log, needs_one_group, is_unused } in dead_letters_of(state) {
                 let what = format!("cursor {cursor:?} of {queue} moves its dead letters to {log}");
                 let is_deleted = self.covers(log) && !original.logs.contains_key(log);
                 if needs_one_group && !is_deleted && self.are_separated(queue, log) {
                     let tagged = next_to(queue, log);
-                    let finding = report.fail(format!(
+                    let severity = if is_unused { Severity::Warning } else { Severity::Failure };
+                    let finding = report.add(severity, format!(
                         "{what}, which is in another group at the mirror, so its workers can't start \
                          there. Create a log with the queue's {{tag}}, and restart the workers with \
                          --dead-letter {}",

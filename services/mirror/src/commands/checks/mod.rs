@@ -8,12 +8,14 @@
 //! | `principals` | whether the applications may work at the mirror |
 //! | `runners` | before `mirror extend`: whether the runners may copy the added logs |
 //! | `time` | both sites' clocks, and what would expire at once |
+//! | `transactions` | Kafka's transactions that would outlast a switch's timeout |
 
 mod logs;
 mod nodes;
 mod principals;
 pub mod runners;
 pub mod time;
+mod transactions;
 
 use std::{fmt::Display, time::Duration};
 
@@ -138,6 +140,7 @@ impl Checks<'_> {
         if let Purpose::Drill { max_age } = self.purpose {
             self.age(&mut report, max_age);
             self.topics(&mut report);
+            self.transactions(&mut report).await?;
         }
         self.clocks(&mut report);
         self.expiry(&mut report).await;
