@@ -446,6 +446,13 @@ impl Error {
     pub fn is_group_missing(&self) -> bool {
         matches!(self.reason(), Some(ErrorReason::MissingGroup(_)))
     }
+
+    /// Returns whether the append alone exceeds a whole [limit](Self::limit), so that waiting for
+    /// space is in vain.
+    #[must_use]
+    pub fn never_fits(&self) -> bool {
+        matches!(self.reason(), Some(ErrorReason::NeverFits { .. }))
+    }
 }
 
 impl fmt::Display for Error {

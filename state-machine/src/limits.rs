@@ -270,6 +270,10 @@ limits! {
     /// record is delivered alone.
     Replicated DELIVERY_BYTES: usize = 1024 * 1024;
 
+    /// Most overdue records that a schedule passes over because they exceed a whole limit of their log.
+    /// Further ones hold up the later records.
+    Replicated MAX_OVERSIZED_SCHEDULED: usize = 1000;
+
     /// Longest key of a scheduled record, bytes. The key travels in a header, which could be longer.
     Replicated MAX_SCHEDULED_KEY_BYTES: usize = 64 * 1024;
 

@@ -96,8 +96,8 @@ pub enum Accepted {
     CursorCommitted(Incarnation),
     /// Whether there was such a cursor.
     CursorDeleted(Incarnation, bool),
-    /// The batches that were new, in order.
-    Copied(Vec<Appended>),
+    /// The batches that were new, in order, and the empty logs that were replaced.
+    Copied(Vec<Appended>, Vec<Incarnation>),
     /// Whether the archive had reported before.
     ArchiveReported(bool),
     /// The log after the change.
@@ -402,7 +402,8 @@ pub enum Refused {
     /// The log's owner has reached its storage quota.
     #[error(
         "{owner:?} stores {stored_bytes} bytes in the logs that it is charged for, and may store \
-         {limit}: trim or delete some, or have its limit raised"
+         {limit}: {}",
+        remedy_for_quota(*.oversized_bytes)
     )]
     NoRoom {
         /// The principal that created the log, or one of its sponsors.
@@ -410,6 +411,8 @@ pub enum Refused {
         /// Bytes of the batches in all its logs.
         stored_bytes: u64,
         limit: u64,
+        /// What the command would add, if that alone exceeds the limit.
+        oversized_bytes: Option<u64>,
     },
     /// The log is kept by the cluster itself.
     #[error("log {log:?} is kept by the cluster: {why}")]
@@ -522,10 +525,10 @@ pub enum Refused {
     KeyMismatch { log: LogName, key: Bytes, expected: Option<Offset>, actual: Option<Offset> },
     /// The table would grow past a limit.
     #[error(
-        "table {log:?} is full: the append would take it to {after}, over the limit {limit} = {max}. Delete rows{}",
-        if *.limit == "max_table_bytes" { ", or raise the limit" } else { "" }
+        "table {log:?} is full: the append would take it to {after}, over the limit {limit} = {max}. {}",
+        remedy_for_table(.limit, *.never_fits)
     )]
-    TableFull { log: LogName, limit: &'static str, after: u64, max: u64 },
+    TableFull { log: LogName, limit: &'static str, after: u64, max: u64, never_fits: bool },
     /// The command breaks a rule about schedules.
     #[error("{0}")]
     Schedule(crate::schedule::Refusal),
@@ -591,6 +594,21 @@ fn held_by(oldest_job: Option<Offset>) -> String {
     })
 }
 
+fn remedy_for_quota(oversized_bytes: Option<u64>) -> String {
+    match oversized_bytes {
+        Some(bytes) => format!("this alone needs {bytes} bytes, so only a higher limit helps"),
+        None => "trim or delete some, or have its limit raised".to_owned(),
+    }
+}
+
+fn remedy_for_table(limit: &str, never_fits: bool) -> &'static str {
+    match limit {
+        _ if never_fits => "Its rows would not fit into the empty table either",
+        "max_table_bytes" => "Delete rows, or raise the limit",
+        _ => "Delete rows",
+    }
+}
+
 fn not_allowed(principal: Option<&str>, action: Action, log: Option<&str>) -> String {
     let what = match log {
         Some(log) => format!("{action} on log {log:?}"),
@@ -603,6 +621,17 @@ fn not_allowed(principal: Option<&str>, action: Action, log: Option<&str>) -> St
 }
 
 impl Refused {
+    /// Whether the command alone exceeds a whole limit, so that waiting for space is in vain.
+    #[must_use]
+    pub fn never_fits(&self) -> bool {
+        match self {
+            Self::LogFull { limit, .. } => limit.never_fits(),
+            Self::NoRoom { oversized_bytes, .. } => oversized_bytes.is_some(),
+            Self::TableFull { never_fits, .. } => *never_fits,
+            _ => false,
+        }
+    }
+
     /// The number of this kind of refusal in digests. Numbers are never reused.
     #[must_use]
     pub fn code(&self) -> u8 {

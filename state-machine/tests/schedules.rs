@@ -10,7 +10,7 @@ use quorate_state_machine::{
     command::*,
     keys,
     level::FormatLevel,
-    limits::{MAX_RECORD_BYTES, REMOVAL_KEYS, SCHEDULE_HISTORY_MS},
+    limits::{MAX_OVERSIZED_SCHEDULED, MAX_RECORD_BYTES, REMOVAL_KEYS, SCHEDULE_HISTORY_MS},
     mirror::Role,
     outcome::{LogDescription, Refused},
     read::{Expiries, RowCheck},
@@ -284,6 +284,58 @@ fn the_largest_record_is_delivered_in_a_step_of_its_own() {
     }
     assert_eq!(deliver(&mut group), [1, 1, 1]);
     assert!(delivered(&group)[1].value == value);
+}
+
+fn limit_bytes(group: &mut Group, max_bytes: u64) {
+    let max_bytes = Some(max_bytes);
+    let limits = Retention { max_bytes, on_full: OnFull::RefuseAppends, ..Retention::default() };
+    group.ok(SetRetention { name: name(JOBS), retention: Some(limits), incarnation: None });
+}
+
+/// Its value is its id, padded to 200 bytes.
+fn wide(id: &str, delay_ms: u64) -> Record {
+    Record { value: format!("{id:200}").into(), ..after(id, delay_ms) }
+}
+
+#[test]
+fn a_record_that_exceeds_the_whole_limit_of_its_log_is_not_scheduled() {
+    let mut group = site(None);
+    limit_bytes(&mut group, 100);
+    let refused = group.run(put(vec![after("small", 0), wide("large", 0)])).unwrap_err();
+    assert!(matches!(&refused, Refused::LogFull { log, .. } if *log == name(JOBS)), "{refused}");
+    assert!(refused.never_fits());
+    assert_eq!(log(&group, LATER).unwrap().next_offset, Offset(0));
+    // They are delivered one by one, so only the size of each counts.
+    group.ok(put((0..50).map(|n| after(&n.to_string(), 0)).collect()));
+}
+
+#[test]
+fn a_record_that_has_become_too_large_waits_and_lets_the_others_pass() {
+    let mut group = site(None);
+    group.ok(put(vec![after("a", 0), wide("large", 0), after("b", 0), after("c", 10)]));
+    limit_bytes(&mut group, 100);
+    assert_eq!(deliver(&mut group), [2]);
+    let blocked = expiries(&group).blocked;
+    assert!(matches!(&blocked[..], [(_, refused)] if refused.never_fits()), "{blocked:?}");
+    group.pass(10);
+    assert_eq!(deliver(&mut group), [1]);
+    limit_bytes(&mut group, 1000);
+    assert_eq!(deliver(&mut group), [1]);
+    assert_eq!(values(&group), ["a", "b", "c", "large"]);
+    assert_eq!(expiries(&group).blocked, []);
+}
+
+#[test]
+fn a_step_passes_a_bounded_number_of_records_that_are_too_large() {
+    let mut group = site(None);
+    group.most_splits = 1;
+    group.ok(put((0..=MAX_OVERSIZED_SCHEDULED).map(|n| wide(&n.to_string(), 0)).collect()));
+    group.ok(put(vec![after("small", 0)]));
+    limit_bytes(&mut group, 100);
+    assert_eq!(deliver(&mut group), []);
+    group.ok(put(vec![cancel("7")]));
+    assert_eq!(deliver(&mut group), [1]);
+    assert_eq!(log(&group, LATER).unwrap().table.unwrap().keys, MAX_OVERSIZED_SCHEDULED as u64);
 }
 
 fn compact(log: &str) -> SetCleanup {

@@ -200,7 +200,12 @@ fn the_logs_of_a_dependant_count_in_the_quotas_of_its_sponsors() {
     assert_eq!(left(&group, "app"), Some((who("app"), 20)));
     assert_eq!((left(&group, "root"), left(&group, "absent")), (None, None));
     assert_eq!(group.state.reader().unwrap().owner_of(&log("root")).unwrap(), Some(who("root")));
-    let full = Refused::NoRoom { owner: "team".to_owned(), stored_bytes: 80, limit: 100 };
+    let full = Refused::NoRoom {
+        owner: "team".to_owned(),
+        stored_bytes: 80,
+        limit: 100,
+        oversized_bytes: None,
+    };
     assert_eq!(group.run(by("root", append("app", 17))), Err(full.clone()));
 
     group.ok(SetStoredElsewhere { bytes: vec![(who("team"), 40), (who("lead"), 40)] });
@@ -244,7 +249,12 @@ fn a_view_predicts_the_refusals_for_a_quota_and_no_other_outcome() {
         assert_eq!((Some(outcome.at), outcome.next_offset), (reader.applied(), Offset(1)));
         outcome.result.err()
     };
-    let full = Refused::NoRoom { owner: "app".to_owned(), stored_bytes: 60, limit: 100 };
+    let full = Refused::NoRoom {
+        owner: "app".to_owned(),
+        stored_bytes: 60,
+        limit: 100,
+        oversized_bytes: None,
+    };
     assert_eq!(predicted("app", numbered(1, 37)), Some(full.clone()));
     assert_eq!(predicted("app", numbered(5, 37)), Some(full.clone()), "after batches in flight");
     assert_eq!(predicted("app", numbered(1, 36)), None, "it fits");

@@ -28,6 +28,12 @@ pub enum ErrorReason {
     FullLog(String),
     /// This log is full until its cursors have acknowledged its oldest records.
     FullQueue(String),
+    /// The append alone exceeds the whole [limit](super::Error::limit) of a log, a table or a
+    /// storage quota, so freeing space doesn't help.
+    NeverFits {
+        /// The log, if the limit is that of its retention.
+        log: Option<String>,
+    },
     /// There is no such topic, or it has fewer partitions.
     UnknownTopic,
     /// A partition's log is missing, and may have had records.
@@ -53,6 +59,9 @@ impl ErrorReason {
             }
             wire::ErrorReason::FullLog => Self::FullLog(detail.log.clone()),
             wire::ErrorReason::FullQueue => Self::FullQueue(detail.log.clone()),
+            wire::ErrorReason::NeverFits => {
+                Self::NeverFits { log: Some(detail.log.clone()).filter(|log| !log.is_empty()) }
+            }
             wire::ErrorReason::MissingLog => Self::MissingLog(detail.log.clone()),
             wire::ErrorReason::Partitioned => Self::Partitioned,
         })

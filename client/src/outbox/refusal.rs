@@ -39,6 +39,13 @@ impl Refusal {
             (Some(key), Some(("table_key_bytes", max))) if key.len() as u64 > max => {
                 Some("the key is too long for a table")
             }
+            (_, Some((limit, max)))
+                if self.error.never_fits()
+                    && limit != "max_records"
+                    && batch.bytes().len() as u64 > max =>
+            {
+                Some("the record is larger than the whole limit of the log, table or storage quota")
+            }
             _ if refuses_ttl => Some("only a table accepts a time to live"),
             _ => None,
         }
@@ -46,12 +53,14 @@ impl Refusal {
 
     /// Whether the log would be too full for these records even if it were empty.
     fn never_fits(&self, records: &[(u64, Batch)]) -> bool {
+        if self.error.reason().is_some() || self.error.kind() != ErrorKind::LogFull {
+            return self.error.never_fits();
+        }
+        // Releases before 0.10.0 give no reason.
         let Some(retention) = &self.log.retention else { return false };
         let bytes: usize = records.iter().map(|(_, batch)| batch.bytes().len()).sum();
         let exceeds = |size: usize, max: Option<u64>| max.is_some_and(|max| size as u64 > max);
-        self.error.kind() == ErrorKind::LogFull
-            && (exceeds(bytes, retention.max_bytes)
-                || exceeds(records.len(), retention.max_records))
+        exceeds(bytes, retention.max_bytes) || exceeds(records.len(), retention.max_records)
     }
 
     /// Those of the batch's numbered `records` that are to be set aside.

@@ -147,7 +147,8 @@ impl Client {
             // A failed producer can't be used again. The next call gets another one.
             self.producers.discard(log, &slot);
             // The records of another caller may be the ones that don't fit.
-            if error.kind() == ErrorKind::TableFull && error.effect() == Effect::None {
+            let is_about_size = error.kind() == ErrorKind::TableFull || error.never_fits();
+            if is_about_size && error.effect() == Effect::None {
                 return Box::pin(self.append_alone(log, batch, deadline)).await;
             }
             // The cause is not this append: another append failed, the log was deleted and created

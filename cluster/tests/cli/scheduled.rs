@@ -110,6 +110,25 @@ fn a_full_log_raises_an_alarm_and_gets_its_records_after_a_restart() {
 }
 
 #[test]
+fn a_record_that_is_too_large_for_its_log_holds_up_no_other() {
+    let cluster = Cluster::of(1);
+    let large = format!("{}\n", "x".repeat(2000));
+    schedule(&cluster, "jobs --create --after 1d", "tomorrow\n");
+    cluster.ok(&words("log table-limits {jobs}-later --expiry off"));
+    schedule(&cluster, "jobs --after 0s", &format!("{large}small\n"));
+    cluster.ok(&words("log retention jobs --max-bytes 1000 --refuse-when-full"));
+    cluster.ok(&words("log table-limits {jobs}-later --expiry on"));
+    await_values(&cluster, "jobs", "small\n");
+    cluster.wait("the alarm", |c| text(&c.quorate(&["status"]).stdout).contains("{jobs}-later"));
+
+    let refused = cluster.quorate_with(&words("append jobs --after 1h"), large.as_bytes());
+    let said = text(&refused.stderr);
+    assert!(refused.status.code() == Some(1) && said.contains("at most 1000 bytes"), "{said}");
+    cluster.ok(&words("log retention --update --max-bytes 1MiB jobs"));
+    await_values(&cluster, "jobs", &format!("small\n{large}"));
+}
+
+#[test]
 fn a_link_copies_the_schedule_of_its_log_and_only_the_source_delivers() {
     let (eu, us) = Site::pair();
     eu.ok(&words("log create jobs --max-records 1 --refuse-when-full"));

@@ -57,6 +57,9 @@ impl From<Error> for Problem {
                 Some("create the topic with PUT /v1/topics/NAME, or check its name")
             }
             Some(ErrorReason::LostPartition) => Some(OTHERS_WORK),
+            Some(ErrorReason::NeverFits { .. }) => {
+                Some("append less at a time, or have the limit raised; freeing space doesn't help")
+            }
             _ => advice(error.kind()),
         };
         let advice = advice.map(str::to_owned);

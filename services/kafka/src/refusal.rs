@@ -36,12 +36,12 @@ impl Refusal {
     }
 }
 
-/// The meaning for a topic. An effect that is not known to be none always becomes a timeout, which promises nothing.
 /// Whether a node has lower limits than the gateway, because of its release, its format level or its settings.
 fn is_too_large(error: &Error) -> bool {
     matches!(error.limit(), Some(("record_bytes" | "batch_bytes" | "limits.max_request_mb", _)))
 }
 
+/// The meaning for a topic. An effect that is not known to be none always becomes a timeout, which promises nothing.
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         use ErrorKind as Kind;

@@ -13,6 +13,7 @@ use crate::{
     level::FormatLevel,
     limits::MAX_SPONSORS,
     outcome::Refused,
+    retention::exceeds_whole,
     view::{View, ViewError},
 };
 
@@ -72,6 +73,10 @@ pub(crate) struct Quota {
 }
 
 impl Quota {
+    pub(crate) fn limit(&self) -> u64 {
+        self.limit
+    }
+
     pub(crate) fn left(&self) -> u64 {
         self.limit.saturating_sub(self.used)
     }
@@ -126,13 +131,18 @@ impl Charges {
         if bytes == 0 {
             return Ok(None);
         }
-        for quota in session.storage_quotas(owner.as_str())? {
+        let mut quotas = session.storage_quotas(owner.as_str())?;
+        // A quota that can never hold the bytes is the one to report.
+        quotas.sort_by_key(|quota| !exceeds_whole(bytes, quota.limit));
+        for quota in quotas {
             let earlier = self.0.iter().filter(|(payer, _)| *payer == quota.payer);
             let wanted = earlier.fold(bytes, |sum, (_, bytes)| sum.saturating_add(*bytes));
             if quota.used.saturating_add(wanted) > quota.limit {
                 let Quota { payer, limit, used } = quota;
                 let owner = payer.to_string();
-                return Ok(Some(Refused::NoRoom { owner, stored_bytes: used, limit }));
+                let oversized_bytes = exceeds_whole(wanted, limit).then_some(wanted);
+                let refused = Refused::NoRoom { owner, stored_bytes: used, limit, oversized_bytes };
+                return Ok(Some(refused));
             }
             self.0.push((quota.payer, bytes));
         }

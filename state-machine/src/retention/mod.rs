@@ -46,6 +46,12 @@ pub struct Retention {
     pub trim_acknowledged: bool,
 }
 
+/// Whether an append of this size exceeds a limit however much is deleted. A limit of zero is a way to
+/// suspend all writes, and says nothing about any one append.
+pub(crate) fn exceeds_whole(size: u64, limit: u64) -> bool {
+    limit > 0 && size > limit
+}
+
 /// The limit that an append would exceed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("it has {has} of at most {max} {unit}, and the append has {more}{}", self.outlook())]
@@ -57,9 +63,19 @@ pub struct Full {
 }
 
 impl Full {
+    /// The name of the limit, and its value.
+    #[must_use]
+    pub fn limit(&self) -> (&'static str, u64) {
+        (if self.unit == "records" { "max_records" } else { "max_bytes" }, self.max)
+    }
+
+    pub(crate) fn never_fits(&self) -> bool {
+        exceeds_whole(self.more, self.max)
+    }
+
     /// Warns a caller that would wait for space in vain.
     fn outlook(&self) -> &'static str {
-        if self.more > self.max { ", which would not fit into the empty log either" } else { "" }
+        if self.never_fits() { ", which would not fit into the empty log either" } else { "" }
     }
 }
 
@@ -121,9 +137,10 @@ impl Retention {
                 max,
             })
         };
-        over("records", log.records(), records, self.max_records)
-            .or(over("bytes", log.counted_bytes(), bytes, self.max_bytes))
-            .filter(|_| self.on_full == OnFull::RefuseAppends)
+        let by_records = over("records", log.records(), records, self.max_records);
+        let by_bytes = over("bytes", log.counted_bytes(), bytes, self.max_bytes);
+        let full = by_bytes.filter(Full::never_fits).or(by_records).or(by_bytes);
+        full.filter(|_| self.on_full == OnFull::RefuseAppends)
     }
 
     /// Whether the log exceeds a limit, so that its oldest records have to be trimmed.

@@ -7,10 +7,12 @@
 //!
 //! - `record`: when a row is due, and what the target gets.
 //! - `rules`: what creating a schedule, appending to it and deleting its target require.
+//! - `space`: how much the target can take.
 //! - `crate::table::delivery`: the step that moves due rows to the target.
 
 pub(crate) mod record;
 pub(crate) mod rules;
+pub(crate) mod space;
 
 pub use self::{
     record::{AT_HEADER, KEY_HEADER},

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{name_for, record, target_of};
+use super::{name_for, record, space::Space, target_of};
 use crate::{
     access::Action,
     apply::Session,
@@ -108,11 +108,18 @@ pub(crate) fn refuses_rows<V: View>(
     session: &mut Session<'_, V>,
     schedule: &str,
 ) -> Result<Option<Refused>, ViewError> {
+    Ok(target_of_new_rows(session, schedule)?.err())
+}
+
+fn target_of_new_rows<'a, V: View>(
+    session: &mut Session<'_, V>,
+    schedule: &'a str,
+) -> Result<Result<Target<'a>, Refused>, ViewError> {
     Ok(match target(session, schedule)? {
         Ok(Target { name, log }) if log.table.as_ref().is_some_and(|table| table.compacts()) => {
-            Some(Refusal::TableTarget(owned(name)).into())
+            Err(Refusal::TableTarget(owned(name)).into())
         }
-        found => found.err(),
+        found => found,
     })
 }
 
@@ -122,13 +129,23 @@ pub(crate) fn refuses_batch<V: View>(
     schedule: &str,
     records: &Bytes,
 ) -> Result<Option<Refused>, ViewError> {
+    let mut largest_bytes = 0;
     for (position, view) in batch::records(records).map_while(Result::ok).enumerate() {
         if let Some(why) = record::fault(&view) {
             let refusal = Refusal::Record { log: owned(schedule), record: position, why };
             return Ok(Some(refusal.into()));
         }
+        if !view.deleted {
+            largest_bytes = largest_bytes.max(view.bytes().len() as u64);
+        }
     }
-    if batch::only_deletes(records) { Ok(None) } else { refuses_rows(session, schedule) }
+    if batch::only_deletes(records) {
+        return Ok(None);
+    }
+    match target_of_new_rows(session, schedule)? {
+        Ok(target) => Space::of(session, &target)?.oversized(session, &target, largest_bytes),
+        Err(refused) => Ok(Some(refused)),
+    }
 }
 
 /// A log's schedule, which is deleted with it, or why the log has to stay.

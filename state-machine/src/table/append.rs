@@ -274,12 +274,17 @@ pub(crate) fn check<V: View>(
     let (keys, bytes) = changes.totals(table);
     // Retention bounds a topic that deletes, as it bounds a log.
     let max_keys = if table.deletes() { u64::MAX } else { MAX_TABLE_KEYS };
-    let limits = [
-        ("table_keys", table.keys, keys, max_keys),
-        ("max_table_bytes", table.bytes, bytes, table.limits.max_bytes.unwrap_or(u64::MAX)),
-    ];
-    Ok(match limits.into_iter().find(|(_, before, after, max)| after > before && after > max) {
-        Some((limit, _, after, max)) => Err(Refused::TableFull { log: name(), limit, after, max }),
-        None => Ok(changes),
-    })
+    let max_bytes = table.limits.max_bytes.unwrap_or(u64::MAX);
+    let new_bytes = changes.0.iter().map(|(_, new)| new.size().1).sum();
+    let full = |limit, after, max, never_fits| {
+        Ok(Err(Refused::TableFull { log: name(), limit, after, max, never_fits }))
+    };
+    if bytes > table.bytes && bytes > max_bytes {
+        let never_fits = crate::retention::exceeds_whole(new_bytes, max_bytes);
+        return full("max_table_bytes", bytes, max_bytes, never_fits);
+    }
+    if keys > table.keys && keys > max_keys {
+        return full("table_keys", keys, max_keys, false);
+    }
+    Ok(Ok(changes))
 }

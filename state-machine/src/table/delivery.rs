@@ -4,6 +4,8 @@
 //! conditional deletion comes either before both or after both. A deadline is a date: unlike an
 //! age, it is not postponed by an outage.
 
+use std::collections::VecDeque;
+
 use bytes::Bytes;
 
 use super::{
@@ -13,21 +15,20 @@ use super::{
     store,
 };
 use crate::{
-    access::storage::{Charges, Quota},
     apply::{Applied, Done, Session},
     clock::Stamp,
-    codec::owned,
     command::ExpireRows,
-    keys::{self, ROW_BY_DEADLINE},
-    limits::{DELIVERY_BYTES, MAX_BATCH_BYTES, REMOVAL_KEYS},
+    keys::{self, Key, ROW_BY_DEADLINE},
+    limits::{DELIVERY_BYTES, MAX_BATCH_BYTES, MAX_OVERSIZED_SCHEDULED, REMOVAL_KEYS},
     mirror::loss::{self, Bounds},
     outcome::{Appended, Refused, RemovedRows},
     planted,
     schedule::{
         record,
         rules::{self, Target},
+        space::Space,
     },
-    types::{LogPoint, Offset, Term, TimestampMs},
+    types::{Incarnation, LogPoint, Offset, Term, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -44,40 +45,35 @@ struct Step<'a> {
     removal: Removal,
     /// The first deadline among the rows that stay.
     next_deadline: Option<TimestampMs>,
+    /// A row is due that the next step may deliver.
+    has_more: bool,
 }
 
-/// The bytes that a log's owner may still store.
-fn quota_left<V: View>(session: &mut Session<'_, V>, log: &LogMeta) -> Result<u64, ViewError> {
-    let Some(owner) = &log.owner else { return Ok(u64::MAX) };
-    let quotas = session.storage_quotas(owner.as_str())?;
-    Ok(quotas.iter().map(Quota::left).min().unwrap_or(u64::MAX))
+impl Step<'_> {
+    /// Notes a row that stays. Rows are examined in the order of their deadlines.
+    fn keep(&mut self, deadline: TimestampMs) {
+        self.next_deadline.get_or_insert(deadline);
+    }
 }
 
-/// Why the target can't take a batch of this size.
-fn lack_of_space<V: View>(
-    session: &mut Session<'_, V>,
-    Target { name, log }: &Target<'_>,
-    quota_left: u64,
-    records: u64,
-    bytes: u64,
-) -> Result<Option<Refused>, ViewError> {
-    if let Some(limit) = log.retained.and_then(|kept| kept.retention.refuses(log, records, bytes)) {
-        return Ok(Some(Refused::LogFull { log: owned(name), limit, oldest_job: None }));
-    }
-    if log.next_offset.0.max(log.total_bytes).checked_add(bytes).is_none() {
-        return Ok(Some(Refused::Overflow {
-            log: owned(name),
-            what: "the next offset or the size",
-        }));
-    }
-    match &log.owner {
-        Some(owner) if bytes > quota_left => Charges::default().add(session, owner, bytes),
-        _ => Ok(None),
-    }
+/// The deadlines and offsets of a schedule's first rows from `from` on.
+fn listed_rows<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    from: Key,
+    limit: usize,
+) -> Result<VecDeque<(TimestampMs, Offset)>, ViewError> {
+    let to = keys::after_incarnation(ROW_BY_DEADLINE, of);
+    let listed = store::first_stored(session, of, from..to, limit, usize::MAX)?;
+    let parsed = listed.iter().map(|(key, _)| keys::parse_row_by_deadline(key));
+    parsed.collect::<Result<_, _>>().map_err(ViewError::damaged("a table's list of deadlines"))
 }
 
 /// Selects up to `max_rows` of the rows that are due in an entry of `term`, as far as the target can
 /// take them. It changes nothing.
+///
+/// Oversized rows stay, and later ones pass them. They keep the schedule due, so they raise an alarm
+/// and are delivered once the limit is raised.
 fn plan<'a, V: View>(
     session: &mut Session<'_, V>,
     name: &'a str,
@@ -88,20 +84,23 @@ fn plan<'a, V: View>(
     let of = log.incarnation;
     let now = session.now();
     let table = log.table.as_deref().expect("a schedule is a table");
-    let mut step = Step { next_deadline: table.expiry.first_deadline, ..Step::default() };
-    let Some(first) = step.next_deadline.filter(|_| !log.aging.expiry_off) else {
-        return Ok(Ok(step));
+    let first_deadline = table.expiry.first_deadline;
+    let Some(first) = first_deadline.filter(|_| !log.aging.expiry_off) else {
+        return Ok(Ok(Step { next_deadline: first_deadline, ..Step::default() }));
     };
     let from = keys::row_by_deadline(of, first, Offset(0));
-    let to = keys::after_incarnation(ROW_BY_DEADLINE, of);
-    let listed = store::first_stored(session, of, from..to, max_rows + 1, usize::MAX)?;
-    let mut quota = u64::MAX;
-    for (taken, (key, _)) in listed.iter().enumerate() {
-        let (deadline, offset) = keys::parse_row_by_deadline(key)
-            .map_err(ViewError::damaged("a table's list of deadlines"))?;
-        step.next_deadline = Some(deadline);
+    let mut listed = listed_rows(session, of, from, max_rows + 1)?;
+    let mut step = Step::default();
+    let mut space = None;
+    let mut taken = 0;
+    let mut passed = 0;
+    // Why the last row that was due has stayed.
+    let mut obstacle = None;
+    while let Some((deadline, offset)) = listed.pop_front() {
         if deadline > now || taken == max_rows || step.removal.is_full() {
-            return Ok(Ok(step));
+            step.keep(deadline);
+            step.has_more = deadline <= now;
+            break;
         }
         if step.target.is_none() {
             let found = match rules::target(session, name)? {
@@ -113,30 +112,50 @@ fn plan<'a, V: View>(
                 Ok(bounds) => step.bounds = Some(bounds),
                 Err(refused) => return Ok(Err(refused)),
             }
-            quota = quota_left(session, &found.log)?;
+            space = Some(Space::of(session, &found)?);
             step.target = Some(found);
         }
-        let target = step.target.as_ref().expect("it was just looked up");
+        let (target, space) = step.target.as_ref().zip(space).expect("it was just looked up");
         let head = store::head_at(session, (of, table), offset)?.filter(|head| !head.deleted);
         let head = head.ok_or_else(|| store::missing(offset))?;
+        if let Some(refused) = space.oversized(session, target, head.record_bytes)? {
+            obstacle = Some(refused);
+            step.keep(deadline);
+            passed += 1;
+            if passed > MAX_OVERSIZED_SCHEDULED {
+                break;
+            }
+            if passed == 1 {
+                let next = keys::row_by_deadline(of, deadline, Offset(offset.0 + 1));
+                listed = listed_rows(session, of, next, max_rows + MAX_OVERSIZED_SCHEDULED + 1)?;
+            }
+            continue;
+        }
         let delivered = record::delivered(&store::with_record(session, of, &head)?);
         let bytes = step.batch.len() + delivered.len();
         if taken > 0 && bytes > DELIVERY_BYTES {
-            return Ok(Ok(step));
+            step.keep(deadline);
+            step.has_more = true;
+            break;
         }
-        match lack_of_space(session, target, quota, taken as u64 + 1, bytes as u64)? {
+        match space.refuses(session, target, taken as u64 + 1, bytes as u64)? {
             None => step.batch.extend_from_slice(&delivered),
             Some(_) if planted::is("full_target_drops_rows") => {}
-            Some(refused) if taken == 0 => return Ok(Err(refused)),
-            Some(_) => return Ok(Ok(step)),
+            Some(refused) => {
+                obstacle = Some(refused);
+                step.keep(deadline);
+                step.has_more = true;
+                break;
+            }
         }
+        taken += 1;
         step.removal.count(head.record_bytes as usize);
         step.removal.add(head);
     }
-    Ok(Ok(Step { next_deadline: None, ..step }))
+    Ok(obstacle.filter(|_| taken == 0).map_or(Ok(step), Err))
 }
 
-/// Why a schedule's first row can't be delivered in an entry with this stamp, although it is due.
+/// Why no row of a schedule can be delivered in an entry with this stamp, although one is due.
 /// It moves the session's clocks.
 pub(crate) fn obstacle<V: View>(
     session: &mut Session<'_, V>,
@@ -175,13 +194,12 @@ pub(super) fn apply<V: View>(
     name: &str,
     mut log: LogMeta,
 ) -> Applied<ExpireRows> {
-    let now = session.now();
     let mut step = match plan(session, name, &log, at.term, REMOVAL_KEYS)? {
         Ok(step) => step,
         Err(refused) => return Ok(Done::refused(Some(&log), refused)),
     };
     let expiry = &mut log.table.as_deref_mut().expect("a schedule is a table").expiry;
-    let mut has_more = !log.aging.expiry_off && step.next_deadline.is_some_and(|next| next <= now);
+    let mut has_more = step.has_more;
     if planted::is("delivery_in_second_entry")
         && let Some(target) = &step.target
     {

@@ -90,6 +90,25 @@ fn a_backlog_at_a_rate_quota_is_throttled_and_takes_no_memory_from_others() {
 }
 
 #[test]
+fn an_idempotent_producer_is_not_told_to_retry_a_batch_that_never_fits() {
+    let tenants = Tenants::start("0b6f3a52-8c1d-4e79-a4d3-5e92c7f1b806");
+    let token = tenants.add("small", &["--stored-bytes", "100KiB"]);
+    let mut producer = tenants.connect("small", &token);
+    producer.create_topic("small.events", 1, &[]);
+    let id = producer.new_producer();
+    let over_quota = producer.append("small.events", (id, 0, 0), &[&noise(1, 200_000)]);
+    assert_eq!(over_quota, Err(RecordListTooLarge));
+
+    let limit = ["log", "retention", "small.events", "--max-bytes", "1000", "--refuse-when-full"];
+    tenants.cluster.ok(&limit);
+    let over_limit = producer.append("small.events", (id, 1, 0), &[&noise(1, 2000)]);
+    assert_eq!(over_limit, Err(RecordListTooLarge));
+    let half = noise(2, 600);
+    assert_eq!(producer.append("small.events", (id, 2, 0), &[&half]), Ok(0));
+    assert_eq!(producer.append("small.events", (id, 2, 1), &[&half]), Err(KafkaStorageError));
+}
+
+#[test]
 fn a_producer_that_repeats_batches_beyond_its_storage_quota_is_slowed_down() {
     let tenants = Tenants::start("7d2c5e90-3a41-4b6f-8e17-c94b0a6d2f58");
     let token = tenants.add("small", &["--stored-bytes", "100KiB"]);
@@ -98,7 +117,7 @@ fn a_producer_that_repeats_batches_beyond_its_storage_quota_is_slowed_down() {
     let value = noise(1, 900_000);
     let began = Instant::now();
     for _ in 0..5 {
-        assert_eq!(producer.append("small.events", NO_ID, &[&value]), Err(PolicyViolation));
+        assert_eq!(producer.append("small.events", NO_ID, &[&value]), Err(RecordListTooLarge));
     }
     assert!(began.elapsed() > Duration::from_secs(1), "4.5 MB took {:?}", began.elapsed());
     assert_eq!(producer.append("small.events", NO_ID, &["it fits"]), Ok(0));

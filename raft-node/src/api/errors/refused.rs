@@ -126,7 +126,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
             error.0.retry_after_ms = MIRROR_RETRY_MS;
         }
         Refused::KeyMismatch { key, actual, .. } => error = error.about_key(key, *actual),
-        Refused::LogFull { log, oldest_job, .. } => {
+        Refused::LogFull { log, limit, oldest_job } => {
+            let (name, value) = limit.limit();
+            error = error.limited_by(name, value);
             let reason = oldest_job.map_or(ErrorReason::FullLog, |_| ErrorReason::FullQueue);
             error.0.set_reason(reason);
             error.0.log = log.as_str().to_owned();
@@ -152,6 +154,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::EpochNotGranted { current, .. } => error.0.writer_epoch = current.map(|e| e.0),
         Refused::Fenced { current, .. } => error.0.writer_epoch = Some(current.0),
         _ => {}
+    }
+    if refused.never_fits() {
+        error.0.set_reason(ErrorReason::NeverFits);
     }
     if !matches!(refused, Refused::LogNotFound(_) | Refused::TooManyLogs { .. }) {
         error.0.next_offset = Some(outcome.next_offset.0);

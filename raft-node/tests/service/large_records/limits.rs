@@ -129,13 +129,18 @@ async fn a_record_over_a_quota_or_a_size_limit_is_accepted_or_finally_refused() 
         logs.append(by(caller, AppendRequest { part, ..Default::default() })).await
     };
     append_to_new_log("slow", "made/slow", None).await.expect("a rate goes into debt");
-    finally_refused(append_to_new_log("poor", "made/poor", None).await, ErrorKind::QuotaExceeded);
+    let never_fits = quorate_proto::v1::ErrorReason::NeverFits;
+    let over_quota = append_to_new_log("poor", "made/poor", None).await;
+    let detail = finally_refused(over_quota, ErrorKind::QuotaExceeded);
+    assert_eq!((detail.reason(), detail.limit.as_str()), (never_fits, "stored_bytes"));
 
     let trimming = Retention { max_bytes: Some(1000), ..Default::default() };
     append_to_new_log("root", "made/trims", Some(trimming)).await.expect("it is trimmed later");
     let on_full = quorate_proto::v1::OnFull::RefuseAppends.into();
     let full =
         append_to_new_log("root", "made/full", Some(Retention { on_full, ..trimming })).await;
-    let message = finally_refused(full, ErrorKind::LogFull).message;
-    assert!(message.contains("would not fit into the empty log"), "{message}");
+    let detail = finally_refused(full, ErrorKind::LogFull);
+    assert_eq!(detail.reason(), never_fits);
+    assert_eq!((detail.limit.as_str(), detail.limit_value), ("max_bytes", 1000));
+    assert!(detail.message.contains("would not fit into the empty log"), "{detail:?}");
 }

@@ -251,6 +251,8 @@ impl Window {
                 self.queue[0].doubtful = false;
                 ResponseError::PolicyViolation
             }
+            // After MESSAGE_TOO_LARGE, Java's producer would split the batch by its own limit, and retry.
+            _ if error.never_fits() => ResponseError::RecordListTooLarge,
             // When these have passed, an attempt through another gateway may still succeed.
             Kind::LogFull | Kind::TableFull | Kind::QuotaExceeded if idempotent => {
                 ResponseError::KafkaStorageError
