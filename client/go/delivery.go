@@ -166,7 +166,7 @@ func (d *Delivery) Untried() {
 // source. It is stored in the same step as the acknowledgement of this delivery, by [Delivery.Done] or
 // [Delivery.Append]. It fails with [ErrInvalid] if it is longer than [MaxCursorStateBytes].
 func (d *Delivery) SetState(state []byte) error {
-	if err := within("a state of", len(state), "MAX_CURSOR_STATE_BYTES", MaxCursorStateBytes); err != nil {
+	if err := withinBytes("a state", len(state), "MAX_CURSOR_STATE_BYTES", MaxCursorStateBytes); err != nil {
 		return err
 	}
 	// An empty one is a state, too.

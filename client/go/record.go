@@ -129,6 +129,13 @@ func within(what string, actual int, limit string, most int) *Error {
 	return overLimit(limit, most, "%s %d is over the limit %s = %d", what, actual, limit, most)
 }
 
+func withinBytes(what string, size int, limit string, most int) *Error {
+	if size <= most {
+		return nil
+	}
+	return overLimit(limit, most, "%s of %d bytes is over the limit %s = %d", what, size, limit, most)
+}
+
 func (r *Record) check() *Error {
 	for _, header := range r.Headers {
 		if !utf8.ValidString(header.Name) {
@@ -142,13 +149,13 @@ func (r *Record) check() *Error {
 	if r.TTL != nil && (*r.TTL <= 0 || r.Deleted) {
 		return newError(ErrInvalid, "a time to live must be positive, and a deletion can't have one")
 	}
-	if err := within("a record key of", len(r.Key), "MAX_KEY_BYTES", MaxKeyBytes); err != nil {
+	if err := withinBytes("a record key", len(r.Key), "MAX_KEY_BYTES", MaxKeyBytes); err != nil {
 		return err
 	}
 	if err := within("a header count of", len(r.Headers), "MAX_RECORD_HEADERS", MaxRecordHeaders); err != nil {
 		return err
 	}
-	return within("a record of", r.countedBytes(), "MAX_RECORD_BYTES", MaxRecordBytes)
+	return withinBytes("a record", r.countedBytes(), "MAX_RECORD_BYTES", MaxRecordBytes)
 }
 
 // The size that MaxRecordBytes limits.
@@ -210,7 +217,7 @@ func encodedSize(records []Record) (int, *Error) {
 	if len(records) == 1 {
 		return total, nil
 	}
-	err := within("a batch of", total, "MAX_BATCH_BYTES", MaxBatchBytes)
+	err := withinBytes("a batch", total, "MAX_BATCH_BYTES", MaxBatchBytes)
 	if err != nil {
 		err.Message += "; only a single record may be larger"
 	}

@@ -185,18 +185,28 @@ impl From<&'static [u8]> for Record {
 }
 
 fn check_sizes(value: usize, key: usize, headers: usize, header_bytes: usize) -> Result<()> {
-    within("a record key of", key, "MAX_KEY_BYTES", MAX_KEY_BYTES)?;
+    within_bytes("a record key", key, "MAX_KEY_BYTES", MAX_KEY_BYTES)?;
     within("a header count of", headers, "MAX_RECORD_HEADERS", MAX_RECORD_HEADERS)?;
     let size = record_bytes(value + key + header_bytes, headers);
-    within("a record of", size, "MAX_RECORD_BYTES", MAX_RECORD_BYTES)
+    within_bytes("a record", size, "MAX_RECORD_BYTES", MAX_RECORD_BYTES)
 }
 
 fn within(what: &str, actual: usize, limit: &str, max: usize) -> Result<()> {
     if actual <= max {
         return Ok(());
     }
-    let message = format!("{what} {actual} is over the limit {limit} = {max}");
-    Err(Error::over_limit(limit, max as u64, message))
+    Err(over_limit(&format!("{what} {actual}"), limit, max))
+}
+
+fn within_bytes(what: &str, bytes: usize, limit: &str, max: usize) -> Result<()> {
+    if bytes <= max {
+        return Ok(());
+    }
+    Err(over_limit(&format!("{what} of {bytes} bytes"), limit, max))
+}
+
+fn over_limit(what: &str, limit: &str, max: usize) -> Error {
+    Error::over_limit(limit, max as u64, format!("{what} is over the limit {limit} = {max}"))
 }
 
 /// One or more encoded records, ready to be appended. A batch is appended completely or not at all.
@@ -437,12 +447,15 @@ impl BatchBuilder {
         let more = 1 + encoded_len_varint(length as u64) + length;
         let bytes = self.bytes.len() + more;
         if self.is_empty() {
-            within("a batch of", bytes, "MAX_LARGE_BATCH_BYTES", MAX_LARGE_BATCH_BYTES)?;
+            within_bytes("a batch", bytes, "MAX_LARGE_BATCH_BYTES", MAX_LARGE_BATCH_BYTES)?;
         } else {
-            within("a batch of", bytes, "MAX_BATCH_BYTES", MAX_BATCH_BYTES).map_err(|error| {
-                let message = format!("{}; only a single record may be larger", error.message());
-                error.with_message(message)
-            })?;
+            within_bytes("a batch", bytes, "MAX_BATCH_BYTES", MAX_BATCH_BYTES).map_err(
+                |error| {
+                    let message =
+                        format!("{}; only a single record may be larger", error.message());
+                    error.with_message(message)
+                },
+            )?;
         }
         let records = self.records as usize + 1;
         within("record number", records, "MAX_BATCH_RECORDS", MAX_BATCH_RECORDS)?;

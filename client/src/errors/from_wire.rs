@@ -9,7 +9,7 @@ use tonic::{Code, Status};
 
 use super::{
     ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Inner, Leader,
-    released::archive_failure_in,
+    released::{archive_failure_in, with_advice_on_size},
 };
 
 /// Type URL of the detail inside `google.rpc.Status`.
@@ -43,7 +43,7 @@ impl Error {
             stamp: detail.stamp,
             header: detail.header,
             from_node: true,
-            ..*Self::new(kind, detail.retryable, effect, detail.message).0
+            ..*Self::new(kind, detail.retryable, effect, with_advice_on_size(detail.message)).0
         }))
     }
 
@@ -78,7 +78,7 @@ impl Error {
             Code::Unauthenticated | Code::PermissionDenied => Self::invalid(message),
             // A message was larger than its receiver accepts, and would be so again. It may have
             // been the answer to a write.
-            Code::OutOfRange => Self::invalid(message).with_effect(effect),
+            Code::OutOfRange => Self::invalid(with_advice_on_size(message)).with_effect(effect),
             // A timer of this client or of something in between. tonic reports its own as
             // CANCELLED.
             Code::DeadlineExceeded | Code::Cancelled => Self::deadline(effect, message),

@@ -56,6 +56,17 @@ pub(super) fn archive_failure_in(message: &str) -> Option<ArchiveFailure> {
     })
 }
 
+/// Nodes before 0.10.0 refuse a large record by one of three limits, and can't know that an upgrade lifts them.
+pub(super) fn with_advice_on_size(message: String) -> String {
+    let is_about_size = message.ends_with("is over the limit record_bytes = 1048576")
+        || message.ends_with("is over the limit batch_bytes = 4194304")
+        || message.contains("bytes, the limit is: 8388608 bytes");
+    if !is_about_size {
+        return message;
+    }
+    format!("{message}. If a record has more than 1 MiB, upgrade all nodes to version 0.10.0")
+}
+
 /// Nodes before 0.9.0 refuse what they don't know, but give another reason.
 pub(crate) fn of_older_node(error: Error, parts: &[wire::AppendPart]) -> Error {
     let conditions = parts.iter().flat_map(|part| &part.conditions).flat_map(|all| &all.keys);
@@ -87,6 +98,27 @@ pub(crate) fn of_older_node(error: Error, parts: &[wire::AppendPart]) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_refusal_of_a_large_record_by_a_released_node_mentions_the_upgrade() {
+        let too_long = "Error, decoded message length too large: found 10485821 bytes, the limit is: 8388608 bytes";
+        let refusal = |message: &str| {
+            let kind = wire::ErrorKind::Invalid.into();
+            let message = message.to_owned();
+            Error::from_detail(wire::ErrorDetail { kind, message, ..Default::default() })
+        };
+        let errors = [
+            refusal("a record of 2000000 bytes is over the limit record_bytes = 1048576"),
+            refusal("a batch of 5000010 bytes is over the limit batch_bytes = 4194304"),
+            refusal(&format!("a request on this stream could not be read ({too_long})")),
+            Error::from_status(&tonic::Status::out_of_range(too_long), true),
+        ];
+        for error in errors {
+            assert!(error.message().ends_with("to version 0.10.0"), "{error}");
+        }
+        let current = "a record of 10485761 bytes is over the limit record_bytes = 10485760";
+        assert_eq!(refusal(current).message(), current);
+    }
 
     #[test]
     fn the_messages_of_released_nodes_have_their_reasons() {

@@ -1,6 +1,7 @@
 //! Printed commands act on the cluster that they were printed for, wherever they are pasted.
 
 mod nodes;
+mod tenants;
 
 use std::fs;
 

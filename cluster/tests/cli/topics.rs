@@ -138,3 +138,14 @@ fn people_see_internal_logs_only_on_request() {
         assert!(cluster.ok(&words(line)).contains("_kafka/brokers"), "{line}");
     }
 }
+
+#[test]
+fn creating_a_topic_with_the_name_of_an_internal_one_of_kafka_warns() {
+    let cluster = Cluster::of(1);
+    for (name, warns) in [("__consumer_offsets", true), ("__mine", false)] {
+        let created = cluster.quorate(&["topic", "create", name]);
+        assert!(created.status.success(), "{created:?}");
+        let said = crate::cluster::text(&created.stderr);
+        assert_eq!(said.contains("Kafka's internal topic"), warns, "{said}");
+    }
+}

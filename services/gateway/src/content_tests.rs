@@ -140,7 +140,7 @@ fn limits_are_named() {
     for (kind, body, at) in [
         ("text/plain", &lines, "line 2: a record of 10485761"),
         ("application/json", &json, "record 2: a record of 10485761"),
-        ("application/octet-stream", &long, "a record of 10485761"),
+        ("application/octet-stream", &long, "a record of 10485761 bytes"),
     ] {
         let problem = batch(kind, body).unwrap_err().text();
         assert!(problem.contains(at), "{problem}");

@@ -4,6 +4,7 @@ use quorate_client::{GetAccessResponse, Principal};
 use quorate_kit::{
     access::{Access, LoginText},
     exit::Failure,
+    shell,
 };
 use quorate_proto::admin::v1::Login;
 
@@ -22,6 +23,20 @@ pub fn add(
         principal.add_login(login.resolve(&table.issuers)?, Login::NEVER_EXPIRES);
     }
     Ok(())
+}
+
+/// No rule lets a principal add logins, so the advice for a refusal is the administrator's own command.
+pub fn explain_refusal(failure: Failure, name: &str, logins: &[LoginText]) -> Failure {
+    if logins.is_empty() || failure.detail.kind() != "NOT_ALLOWED" {
+        return failure;
+    }
+    let option = |login: &LoginText| format!("--login={} ", shell::word(&login.to_string()));
+    failure.advise(format!(
+        "repeat the command without --login; then an administrator can run quorate --profile \
+         ADMIN_PROFILE --no-env access add {}{}",
+        logins.iter().map(option).collect::<String>(),
+        shell::operand(name)
+    ))
 }
 
 /// The principal without this login.

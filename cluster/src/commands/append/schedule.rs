@@ -20,6 +20,7 @@ use super::{
     Run,
     pump::{self, Stop},
 };
+use crate::commands::scheduled::Needs;
 
 /// Small enough that a batch still fits when each of its records has got an id and a time.
 const BATCH_RECORDS: u32 = 4096;
@@ -82,10 +83,14 @@ impl Run<'_> {
                 ids = self.send(&schedule, &batch.batch, when) => ids,
                 why = &mut signal => return Err(self.explain_scheduled(why, scheduled, true)),
             };
-            let ids = ids.map_err(|error| {
-                let is_uncertain = error.effect() == Effect::Unknown && self.args.id.is_none();
-                self.explain_scheduled(error.into(), scheduled, is_uncertain)
-            })?;
+            let ids = match ids {
+                Ok(ids) => ids,
+                Err(error) => {
+                    let is_uncertain = error.effect() == Effect::Unknown && self.args.id.is_none();
+                    let failure = Needs::SCHEDULE.explain(&client, &self.args.log, error).await;
+                    return Err(self.explain_scheduled(failure, scheduled, is_uncertain));
+                }
+            };
             scheduled += ids.len() as u64;
             self.output.print(&ids.iter().map(|id| self.line(id)).collect::<String>())?;
         }

@@ -19,6 +19,7 @@ use quorate_kit::{
         topic_settings::Surroundings,
     },
 };
+use quorate_proto::reserved::KAFKA_INTERNAL_TOPICS;
 use serde_json::json;
 
 use super::{
@@ -70,6 +71,12 @@ pub(super) async fn create(
         Err(TopicError::Exists(message)) if if_absent => (false, message),
         Err(error) => return Err(unfinished(error, "repeat the command with --if-absent")),
     };
+    if created && KAFKA_INTERNAL_TOPICS.contains(&name) {
+        output.remark(&format!(
+            "warning: {name} is an ordinary topic here. Quorate keeps groups' offsets and transactions \
+             elsewhere, so tools that read Kafka's internal topic of this name will find it empty"
+        ));
+    }
     let found = afterwards(client, name, output).await;
     if let Some(Description { topic, partitions, .. }) = found.as_ref().filter(|_| !created) {
         if topic.deleting

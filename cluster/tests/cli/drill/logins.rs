@@ -68,7 +68,12 @@ fn a_login_is_added_shown_explained_audited_and_revoked() {
     let audit = cluster.ok(&["read", "_quorate/audit"]);
     assert!(audit.contains(&format!("\"subject\":\"{SUBJECT}\"")), "{audit}");
     let refused = as_pod(&["access", "add", "helper", "--login", "k8s:sub=other"]);
-    assert!(text(&refused.stderr).contains("no administrator"), "{refused:?}");
+    let refusal = text(&refused.stderr);
+    assert!(refusal.contains("no administrator"), "{refusal}");
+    let command = crate::advice::command_in(&refusal, "quorate --profile", "\n");
+    cluster
+        .paste_ok(&command.replace("ADMIN_PROFILE", &cluster.path("admin.toml").to_string_lossy()));
+    assert!(cluster.ok(&["access", "show", "helper"]).contains("k8s:sub=other"));
 
     // Nobody is locked out by turning the rules on with a JWT.
     run(&cluster, "access add billing --allow admin");

@@ -86,10 +86,25 @@ fn connection_advice(failure: ConnectionFailure) -> Option<&'static str> {
 
 /// The advice for a principal that lacks a rule.
 pub fn advice_to_allow(principal: &str, rule: &str) -> String {
-    format!("{ALLOW} --allow {} {}", shell::word(rule), shell::operand(principal))
+    advice_to_allow_all(principal, &[rule])
+}
+
+fn advice_to_allow_all(principal: &str, rules: &[impl AsRef<str>]) -> String {
+    let options = rules.iter().map(|rule| format!(" --allow {}", shell::word(rule.as_ref())));
+    format!("{ALLOW}{} {}", options.collect::<String>(), shell::operand(principal))
 }
 
 impl Failure {
+    /// If a rule is missing, advises all `rules` that the task needs. The cluster names only the first.
+    #[must_use]
+    pub fn needing(self, rules: &[String]) -> Self {
+        let Some(ErrorReason::MissingRule { principal, .. }) = self.detail.reason() else {
+            return self;
+        };
+        let advice = advice_to_allow_all(principal, rules);
+        self.advise(advice)
+    }
+
     /// If a rule for one of the topic's partitions is missing, advises the rule for all of them.
     #[must_use]
     pub fn for_topic(self, topic: &str) -> Self {
@@ -122,6 +137,11 @@ fn advice_when_full(reason: Option<&ErrorReason>) -> String {
         Some(ErrorReason::FullLog(log)) => {
             format!("{}; a queue also needs --trim-acknowledged", raise(&shell::operand(log)))
         }
+        Some(ErrorReason::NeverFits { log: Some(log) }) => format!(
+            "append less at a time, or raise the limit with quorate log retention --update --max-bytes SIZE {} \
+             (or --max-records)",
+            shell::operand(log)
+        ),
         // Releases before 0.10.0 give no reason.
         _ => raise("LOG"),
     }
@@ -182,6 +202,9 @@ fn advice(error: &Error) -> Option<String> {
             ),
             None => "the key has no row; to create one, use quorate put with --if-absent".into(),
         },
+        ErrorKind::TableFull if error.never_fits() => {
+            "raise the limit of bytes with quorate log table-limits LOG --max-table-bytes SIZE".into()
+        }
         ErrorKind::TableFull => {
             "raise the limit of bytes with quorate log table-limits LOG --max-table-bytes SIZE, or delete \
              keys that you don't need with quorate delete-key"
