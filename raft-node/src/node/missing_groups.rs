@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;
-use quorate_state_machine::types::GroupId;
+use quorate_state_machine::types::{GroupId, LogIndex};
 
 use super::readiness;
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
 pub(super) struct MissingGroups(Mutex<BTreeMap<GroupId, Instant>>);
 
 impl MissingGroups {
-    /// The groups that have no leader because too many of their voters are `silent`. Empty unless
+    /// The groups that have no working leader because too many of their voters are `silent`. Empty unless
     /// this node can serve another group.
     pub(super) fn find(
         &self,
@@ -40,9 +40,17 @@ impl MissingGroups {
             let vitals = replica.group().vitals();
             let contact_age = replica.contact.age();
             let down = vitals.voters.iter().filter(|voter| silent.contains(voter)).count();
-            if readiness::check(&vitals, context.node_id, contact_age, max_contact_age).is_ok() {
+            let lacks_voters = down > 0 && 2 * down >= vitals.voters.len();
+            let has_leader =
+                readiness::check(&vitals, context.node_id, contact_age, max_contact_age).is_ok();
+            // A leader that has lost its majority keeps calling its followers, but confirms nothing.
+            let is_confirmed = || {
+                let newest_proof_age = replica.reader.freshness().age(LogIndex(u64::MAX));
+                newest_proof_age.is_some_and(|age| age <= max_contact_age)
+            };
+            if has_leader && (!lacks_voters || is_confirmed()) {
                 serves_another = true;
-            } else if vitals.stopped.is_none() && down > 0 && 2 * down >= vitals.voters.len() {
+            } else if lacks_voters && vitals.stopped.is_none() {
                 missing.push(replica.group().id);
             }
         }

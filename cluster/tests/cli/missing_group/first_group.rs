@@ -5,12 +5,18 @@ use super::{append, probe, with_logs};
 #[test]
 fn nodes_stay_healthy_without_group_0_unless_they_restart_or_are_alone() {
     let mut cluster = with_logs();
+    // This leader survives its majority, and node 2 keeps hearing from it.
+    let lead = ["member", "lead", "1", "--group", "0"];
+    cluster.wait("node 1 to lead group 0", |c| c.quorate(&lead).status.success());
     cluster.wait("readiness", |c| (1..=2).all(|node| probe(c, node, "/readyz") == "ready\n"));
     (3..=5).for_each(|node| cluster.kill_node(node));
     append(&cluster, "here", "during");
     cluster.wait("both health checks", |c| {
-        probe(c, 1, "/readyz").starts_with("ready\ngroup 0 has no majority")
-            && probe(c, 1, "/replica?max_lag=2s").starts_with("serve\ngroup 0 has no majority")
+        (1..=2).all(|node| {
+            probe(c, node, "/readyz").starts_with("ready\ngroup 0 has no majority")
+                && probe(c, node, "/replica?max_lag=2s")
+                    .starts_with("serve\ngroup 0 has no majority")
+        })
     });
 
     // This archive needs neither of the missing groups, so it is complete.
