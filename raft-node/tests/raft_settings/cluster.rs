@@ -7,6 +7,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate_local::Ports;
 use quorate_raft_node::{
     member::{NodeAddress, NodeId},
     raft::{
@@ -57,6 +58,8 @@ pub struct Cluster {
     acknowledged: Vec<(String, LogPoint)>,
     /// Removed with the cluster.
     _dir: TempDir,
+    /// A port that the kernel has chosen could go to another program while its node is down.
+    _ports: Ports,
 }
 
 /// How the replicas differ from what was acknowledged, all at the same applied index.
@@ -79,8 +82,9 @@ impl Cluster {
         change(&mut raft_config);
         let raft_config = Arc::new(raft_config);
         let (mut places, mut listeners) = (BTreeMap::new(), BTreeMap::new());
-        for id in NODES {
-            let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let ports = Ports::reserve(NODES.len() as u16).expect("free ports");
+        for (id, port) in NODES.into_iter().zip(ports.first()..) {
+            let listener = TcpListener::bind(("127.0.0.1", port)).expect("a reserved port");
             let address = listener.local_addr().expect("bound");
             listeners.insert(id, listener);
             let (network, raft_config) = (network.clone(), raft_config.clone());
@@ -91,7 +95,8 @@ impl Cluster {
         for (id, place) in &places {
             nodes.insert(*id, Node::start(place.clone(), listeners.remove(id)).await);
         }
-        let this = Self { network, places, nodes, acknowledged: Vec::new(), _dir: dir };
+        let this =
+            Self { network, places, nodes, acknowledged: Vec::new(), _dir: dir, _ports: ports };
         let address = |a: SocketAddr| NodeAddress { peer: a.to_string(), client: String::new() };
         let members = this.places.iter().map(|(id, p)| (*id, address(p.address))).collect();
         this.group(1).initialize(members).await.expect("a new cluster");
@@ -193,11 +198,29 @@ impl Cluster {
         loop {
             let leader = self.leader(candidates).await;
             match self.write(leader, name).await {
-                // It leads no longer, or not yet.
-                Err(WriteFailure::NotLeader(_)) if started.elapsed() < TIMEOUT => {
+                // It leads no longer, or not yet. Creating a log twice does no harm.
+                Err(WriteFailure::NotLeader(_) | WriteFailure::Discarded(_))
+                    if started.elapsed() < TIMEOUT =>
+                {
                     runtime::sleep(PAUSE).await;
                 }
                 answer => return answer.map(|at| (leader, at)),
+            }
+        }
+    }
+
+    /// Writes through node `id`, and makes it the leader again if it has lost an election.
+    pub async fn write_as_leader(&mut self, id: NodeId, name: &str) -> LogPoint {
+        let started = Instant::now();
+        loop {
+            self.lead(id).await;
+            match self.write(id, name).await {
+                Err(WriteFailure::NotLeader(_) | WriteFailure::Discarded(_))
+                    if started.elapsed() < TIMEOUT =>
+                {
+                    runtime::sleep(PAUSE).await;
+                }
+                answer => return answer.expect("a quorum"),
             }
         }
     }

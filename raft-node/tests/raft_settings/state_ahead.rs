@@ -5,12 +5,13 @@ use quorate_raft_node::raft::settings::Timing;
 
 use crate::raft_settings::cluster::{Cluster, Damage, NODES};
 
-const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 400, election_max_ms: 800 };
+/// A node with a stalled disk can't win an election, so a pause of the machine must not cause one.
+const TIMING: Timing = Timing { heartbeat_ms: 100, election_min_ms: 1500, election_max_ms: 2500 };
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_state_ahead_of_its_log_is_no_loss() {
     let mut cluster = Cluster::start(TIMING, |_| {}).await;
-    let at = cluster.write(1, "before").await.expect("a healthy cluster");
+    let at = cluster.write_as_leader(1, "before").await;
     for id in NODES {
         cluster.applied(id, at).await;
     }
@@ -32,8 +33,7 @@ async fn a_state_ahead_of_its_log_is_no_loss() {
     }
     // It can lead, and bring a node up to date that was away.
     cluster.crash(3).await;
-    cluster.lead(1).await;
-    let at = cluster.write(1, "by-node-1").await.expect("1 and 2 are a quorum");
+    let at = cluster.write_as_leader(1, "by-node-1").await;
     cluster.restart(3).await;
     assert_eq!(cluster.damage(at).await, Damage::default());
 }

@@ -98,7 +98,8 @@ struct Scene {
 impl Scene {
     async fn start(kind: Kind, settings: &str) -> Self {
         let cluster = Cluster::start(3, &format!("reads.cache_mb = 1\n{settings}")).await;
-        let incarnation = create(&mut cluster.logs(cluster.leader().await), LOG).await;
+        cluster.leader().await;
+        let incarnation = sdk(&cluster).create_log(LOG, true).await.expect("a log").log.incarnation;
         for n in 0..3 {
             cluster.wait_for(n, "has its level", |now| now.level >= FormatLevel::SERVICE.0).await;
         }

@@ -1,6 +1,6 @@
 //! Replicas repair each other's rows of tables, and a row that is lost everywhere ends no node.
 
-use quorate_proto::v1::{AppendRequest, CreateLogRequest, Effect, GetKeysRequest};
+use quorate_proto::v1::{AppendRequest, Effect, GetKeysRequest};
 
 use super::*;
 use crate::service::{append_if, cluster::detail, tables::put};
@@ -22,12 +22,14 @@ fn damage_row(scene: &Scene, n: usize, key: u64) {
 }
 
 async fn add_table(scene: &Scene) {
-    let leader = scene.cluster.leader().await;
-    scene.cluster.wait_for(leader, "has tables", |now| now.level >= FormatLevel::TABLES.0).await;
-    let table = Some(Default::default());
-    let request = CreateLogRequest { name: "t".into(), table, ..Default::default() };
-    scene.cluster.logs(leader).create_log(request).await.expect("a table");
-    scene.cluster.logs(leader).append(set(0..1000)).await.expect("its rows");
+    // The SDK follows a change of leader, and writes the rows only once.
+    let client = sdk(&scene.cluster);
+    client.create_table("t", &Default::default()).await.expect("a table");
+    let mut write = client.table("t").write();
+    for key in 0..1000 {
+        write = write.put(format!("{key:04}"), marker(key).repeat(20));
+    }
+    write.commit().await.expect("its rows");
     scene.settle(0..3).await;
 }
 
