@@ -196,7 +196,8 @@ impl Principal {
             if actions & !known != 0 {
                 return Err(Malformed("an action this build does not know"));
             }
-            let (kind, name) = (input.u8()?, input.text()?);
+            let kind = input.u8()?;
+            let name = input.text()?;
             let logs = match kind {
                 0 if name.is_empty() => Logs::All,
                 1 => Logs::Named(name.into()),
@@ -213,7 +214,8 @@ impl Principal {
             this.rules.push(Rule { actions: Actions(actions), logs });
         }
         for _ in 0..input.u8()? {
-            let (hash, expires) = (input.array()?, TimestampMs(input.u64()?));
+            let hash = input.array()?;
+            let expires = TimestampMs(input.u64()?);
             this.tokens.push(Token { hash, expires, issued: None, login: None });
         }
         if form >= FORM_CREDENTIALS {

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::{ApiError, logins::LoggedIn, revocation::Revocation, table::Table};
 
-/// Who has made a change.
+/// The principal that has made a change, as the audit log names it.
 #[derive(Clone, Copy)]
 pub(super) struct Author<'a> {
     pub name: &'a str,

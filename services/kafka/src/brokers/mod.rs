@@ -7,6 +7,7 @@ mod lease;
 mod neighbours;
 mod options;
 mod outage;
+mod registration;
 mod views;
 mod zones;
 
@@ -28,8 +29,9 @@ use xxhash_rust::xxh3::xxh3_64_with_seed;
 use self::lease::Lease;
 pub(crate) use self::{
     health::{Findings, Health, ask_nodes},
-    lease::{LOG, Registration, create_log},
+    lease::{LOG, create_log},
     options::Options,
+    registration::Registration,
     zones::Zones,
 };
 
