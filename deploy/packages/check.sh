@@ -18,8 +18,9 @@ image. Checks the chart, the systemd units, the licence texts and what the progr
 Needs root on Debian. Installs the tools that are missing, changes nothing else on this machine, and says what could
 not be tested.
 
-  --full  two minutes more: grows the Debian node to a cluster, watches it with its status page and a real Prometheus
-          while a node is killed, and tries the watchdog
+  --full  five minutes more: installs three machines with the manual's commands, and uses their Kafka gateways,
+          console, backup and Prometheus; grows the Debian node to a cluster, watches it with its status page and
+          Prometheus while a node is killed, and tries the watchdog
 
 Exit codes: 0 passed, 77 this machine can't run some checks and the others passed, anything else failed.
 TEXT
@@ -69,7 +70,7 @@ install_tools() {
 make_tree() {
   local sources=(/etc/apt/sources.list /etc/apt/sources.list.d/{debian,ubuntu}.sources) file found=()
   for file in "${sources[@]}"; do [[ ! -s $file ]] || found+=("$file"); done
-  local included=adduser,libstdc++6,systemd-sysv,dbus,curl,kcat,openssl${full:+,prometheus}
+  local included=adduser,libstdc++6,systemd-sysv,dbus,curl,kcat,openssl${full:+,prometheus,apt,sudo,iproute2,systemd-container}
   mmdebstrap --quiet --variant=essential --include="$included" \
     --dpkgopt=force-unsafe-io "$(. /etc/os-release && echo "$VERSION_CODENAME")" "$work/tree" "${found[@]}"
 }
@@ -83,7 +84,7 @@ boot_tree() {
   # Where systemd runs, it wants to know about the machine.
   [[ -d /run/systemd/system ]] || options=(--register=no --keep-unit)
   LD_LIBRARY_PATH=$(dirname "$(find "$extracted" -name 'libsystemd-shared-*.so')") \
-    timeout -k 5 900 "$extracted/usr/bin/systemd-nspawn" --directory "$work/tree" --boot --private-network \
+    timeout -k 5 1500 "$extracted/usr/bin/systemd-nspawn" --directory "$work/tree" --boot --private-network \
     --machine "quorate-check-$$" "${options[@]}" </dev/null >"$work/boot.log" 2>&1 || true
   # It leaves empty folders where systemd does not run.
   rmdir /run/systemd/nspawn/{locks,propagate} /run/systemd/nspawn 2>/dev/null || true
@@ -105,7 +106,7 @@ check_debian() {
     cp "$package" "$tree/packages"
     newer "$package" "$tree/packages/newer/${package##*/}"
   done
-  cp "$HERE"/check/debian*.sh "$tree/packages"
+  cp "$HERE"/check/debian*.sh "$ROOT"/docs/{operating/installing,reference/service-permissions}.md "$tree/packages"
   cat >"$tree/etc/systemd/system/check.service" <<UNIT
 [Unit]
 After=dbus.service

@@ -17,7 +17,7 @@ is_trimmed() { quorate log describe history --output json | grep -E '"start_offs
 step "the archiver writes to its folder with a token that only root can read, and can read no key"
 quorate log create history >/dev/null
 for record in old new; do quorate append history >/dev/null <<<"$record"; done
-quorate access add archiver --allow 'read,configure:*' >/dev/null
+add_principal archiver
 quorate access token archiver 2>/dev/null | install -m 600 /dev/stdin /etc/quorate/archive.token
 sed -i -e 's/^#QUORATE_ENDPOINTS=.*/QUORATE_ENDPOINTS=127.0.0.1:7101/' -e "\:^#QUORATE_ARCHIVE_TO=$archive:s/#//" \
   -e 's/^#QUORATE_ARCHIVE_OPTIONS=/QUORATE_ARCHIVE_OPTIONS=/' /etc/default/quorate-archive

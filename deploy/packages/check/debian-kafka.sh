@@ -13,8 +13,7 @@ presents_certificate() {
 }
 
 step "the gateway serves Kafka with TLS and tokens"
-quorate access add kafka --allow 'read,append,create,fence,trim,configure:_kafka/*' --allow 'view:*' \
-  --allow observe --allow delegate >/dev/null
+add_principal kafka
 apply quorate cert client kafka --address 127.0.0.1
 quorate access add billing --allow 'read,append,create:payments/#' >/dev/null
 billing_token=$(quorate access token billing 2>/dev/null)

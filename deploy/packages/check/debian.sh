@@ -1,14 +1,20 @@
 #!/bin/bash
 # What an operator does with the Debian packages. check.sh starts it in a bare system that was booted for this,
 # without a network, with the packages in /packages and newer ones in /packages/newer. It prints "passed" if all is
-# well. With --full, it goes on with debian-cluster.sh.
+# well. With --full, it begins with debian-services.sh, and ends with debian-cluster.sh.
 set -euo pipefail
 export HOME=/root PAGER=cat
+
+# The machines of debian-machines.sh, while they run.
+MACHINES=()
 
 step() { echo "  - $*"; }
 fail() {
   echo "failed: $*"
-  journalctl --no-pager --quiet --lines 40 --output cat --unit 'quorate-*'
+  journalctl --no-pager --quiet --lines 40 --output cat --unit 'quorate-*' --unit 'machine-*'
+  for machine in "${MACHINES[@]}"; do
+    on "$machine" journalctl --no-pager --quiet --lines 25 --unit 'quorate-*' || true
+  done
   exit 1
 }
 apply() { "$@" >/tmp/dpkg.log 2>&1 || { cat /tmp/dpkg.log; fail "$*"; }; }
@@ -43,6 +49,10 @@ rotate_token() {
   eventually has_copy "$1" "$3"
   apply "${4:-quorate}" access revoke "$2" --token "$old"
 }
+# add_principal NAME: with the manual's first command for it.
+add_principal() {
+  apply bash -c "$(grep -om1 "quorate access add $1 .*" /packages/service-permissions.md || echo false)"
+}
 has_both_records() {
   [[ $(quorate read orders) == $'first order\nsecond order' ]] || fail "the records are not there"
 }
@@ -52,6 +62,10 @@ if ! systemd-run --quiet --wait -p User=nobody -p PrivateUsers=yes -p PrivateDev
   touch /packages/unable
   exit
 fi
+
+# Its machines are copies of this system, which must therefore still be bare.
+# shellcheck source=deploy/packages/check/debian-services.sh
+if [[ ${1:-} == --full ]]; then source /packages/debian-services.sh; fi
 
 step "install"
 apply dpkg --install /packages/*.deb
@@ -130,4 +144,12 @@ answers
 has_both_records
 # shellcheck source=deploy/packages/check/debian-cluster.sh
 [[ ${1:-} != --full ]] || source /packages/debian-cluster.sh
+
+step "--services adds the console to a node that was set up without that option"
+! quorate-node init --address 127.0.0.2 --services console &>/dev/null || fail "another address is accepted"
+apply quorate-node init --address 127.0.0.1 --services console
+apply quorate access explain gateway observe
+quorate access add reader --allow view:orders &>/dev/null
+apply curl -fsS --cacert /etc/quorate/ca.pem -H "Authorization: Bearer $(quorate access token reader 2>/dev/null)" \
+  https://127.0.0.1:7180/v1/logs/orders/records
 echo passed
