@@ -18,7 +18,7 @@ groups:
           description: >-
             Prometheus can't reach any node. Either all of them have stopped, and nobody can append or read,
             or the network between them and Prometheus is interrupted. Start the nodes again: nothing that was
-            acknowledged is lost. See docs/recovery/README.md#when-something-is-lost.
+            acknowledged is lost. See docs/troubleshooting.md#when-something-is-lost.
 
       # A leader that can't be scraped still commits: as long as the commit index rises, there is one.
       - alert: QuorateNoLeader
@@ -34,7 +34,7 @@ groups:
           description: >-
             Appends and linearizable reads of this group fail, because a majority of its voters is stopped or
             can't reach each other. Start the missing nodes, or repair the network between them; `quorate
-            status` names who is missing. See docs/recovery/README.md#when-something-is-lost.
+            status` names who is missing. See docs/troubleshooting.md#when-something-is-lost.
 
       # With placement, a group whose nodes are all down has no series at all.
       - alert: QuorateGroupsDown
@@ -79,7 +79,17 @@ groups:
           summary: A node's disk hangs
           description: >-
             The node stores nothing, and counts as down. Check the disk and the kernel's log. See
-            docs/recovery/README.md#when-something-is-lost.
+            docs/troubleshooting.md#when-something-is-lost.
+
+      - alert: QuorateDiskFilling
+        expr: max by (cluster, instance) (quorate_alarm{name=~"disk_filling|disk_full"}) == 1
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: The data disk of node {{ $labels.instance }} is full, or nearly so
+          description: >-
+            A node with a full disk refuses appends. Trim logs, or enlarge the disk. See
+            docs/reference/disk-and-memory.md#disk-space.
 
       # Most nodes have to agree, because a node that is cut off sees all other zones as down.
       - alert: QuorateZoneDown
@@ -202,7 +212,7 @@ groups:
           description: >-
             Only {{ $value }} voters keep up with the leader, which is just enough for a majority. Start the
             missing node again, or replace it if its disk is lost; `quorate status` names it. See
-            docs/recovery/README.md#when-something-is-lost.
+            docs/troubleshooting.md#when-something-is-lost.
 
       - alert: QuorateNodeDown
         expr: up{job="quorate"} == 0
@@ -356,7 +366,7 @@ groups:
           description: >-
             A node was started with a copied, restored or emptied data directory, after it was removed, or
             with the configuration of another cluster. It stays out, and the last line of its log says what to
-            do. See docs/recovery/README.md#when-something-is-lost.
+            do. See docs/troubleshooting.md#when-something-is-lost.
 
   # Only the leader of group 0 reports these metrics. The range of a minute bridges a change of leader.
   - name: quorate-archives
@@ -748,6 +758,21 @@ groups:
             It keeps exiting, and its supervisor starts it again. The last line before each exit in its log
             says why. If there is none, check its limit on memory. See
             docs/operating/monitoring.md#when-a-service-fails.
+
+      # For services that are not scraped, and for the parts of its work that a service can't do. The
+      # alerts above name the cause, so this one gives way to them.
+      - alert: QuorateNodesReportService
+        expr: |
+          max by (cluster) (quorate_alarm{name="service_failing"}) == 1
+            unless on (cluster)
+          ALERTS{alertname=~"Quorate(Service|Store).*", alertstate="firing", severity="page"}
+        for: 5m
+        labels: {severity: warn}
+        annotations:
+          summary: A gateway, an archiver or a mirror is silent, or can't do all of its work
+          description: >-
+            `quorate status` names the service, and says what to do. See
+            docs/operating/monitoring.md#which-services-run.
 
   - name: quorate-consumers
     interval: 15s
