@@ -64,3 +64,75 @@ fn the_time_without_a_leader_counts() {
         assert!(accepts(&mut group, wall), "a new contact, after {what}");
     }
 }
+
+/// A copy with a bound of a second, after its forced promotion.
+fn promoted(level: FormatLevel) -> Group {
+    let mut group = Group::at(level);
+    group.pass(0);
+    group.ok(change(create(Role::Copy, 1000)));
+    group.ok(change(LinkChange::Promote { term: 2 }));
+    group.ok(create_log());
+    group
+}
+
+/// The bound in force, and the suspended one.
+fn bounds(group: &Group) -> (u64, u64) {
+    let reader = group.state.reader().unwrap();
+    let link = reader.links().unwrap().remove(0);
+    (link.limits.max_loss_ms, reader.suspended_max_loss_ms(&link.key).unwrap())
+}
+
+#[test]
+fn a_suspended_bound_returns_when_the_mirror_has_rejoined_and_is_current() {
+    let mut group = promoted(FormatLevel::SERVICE);
+    let before_rejoin = confirmation(&group);
+    group.ok(before_rejoin.clone());
+    group.ok(change(LinkChange::Rejoined { term: 2 }));
+    group.ok(before_rejoin);
+    let slow_first_copy = confirmation(&group);
+    group.pass(5000);
+    group.ok(slow_first_copy);
+    assert_eq!(bounds(&group), (0, 1000));
+    assert!(accepts(&mut group, NOW));
+
+    let recent = confirmation(&group);
+    group.pass(500);
+    group.ok(recent);
+    assert_eq!(bounds(&group), (1000, 0));
+    assert!(accepts(&mut group, NOW));
+    group.pass(501);
+    assert!(!accepts(&mut group, NOW), "the bound counts from the cut");
+}
+
+#[test]
+fn a_suspended_bound_ends_only_on_request() {
+    let limits = |max_loss_ms| {
+        LinkChange::SetLimits(quorate_state_machine::mirror::LinkLimits {
+            max_loss_ms,
+            max_age_ms: 5,
+        })
+    };
+    for (what, next, expected) in [
+        ("another limit on the age", limits(0), (0, 1000)),
+        ("a second promotion", LinkChange::Promote { term: 3 }, (0, 1000)),
+        ("a new bound", limits(7), (7, 0)),
+        ("no bound", LinkChange::Suspend { max_loss_ms: 0 }, (0, 0)),
+    ] {
+        let mut group = promoted(FormatLevel::SERVICE);
+        group.ok(change(next));
+        assert_eq!(bounds(&group), expected, "{what}");
+    }
+    assert_eq!(bounds(&promoted(FormatLevel::SAFEGUARDS)), (0, 0), "that level has no such row");
+}
+
+#[test]
+fn a_new_peer_leaves_the_bound_suspended_until_it_is_current() {
+    let mut group = Group::at(FormatLevel::SERVICE);
+    group.ok(change(create(Role::Source, 1000)));
+    group.ok(change(LinkChange::Suspend { max_loss_ms: 7 }));
+    assert_eq!(bounds(&group), (1000, 0), "a bound in force stays");
+    group.ok(change(LinkChange::Follow { peer: [2; 16], term: 2 }));
+    assert_eq!(bounds(&group), (0, 1000));
+    group.ok(confirmation(&group));
+    assert_eq!(bounds(&group), (1000, 0));
+}

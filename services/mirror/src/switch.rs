@@ -194,6 +194,10 @@ impl Mirror {
             // The limits may have been set at the source alone.
             let limits = limits_of(&old.rows[0]);
             new.change(Change::SetLimits(limits), |row| limits_of(row) != limits).await?;
+            let suspended_ms = old.rows[0].suspended_max_loss_ms();
+            let differs =
+                |row: &LinkStatus| row.suspended_max_loss_ms.is_some_and(|ms| ms != suspended_ms);
+            new.change(Change::SuspendMaxLossMs(suspended_ms), differs).await?;
             let run = Run::start(self, &old, &new, "mirror switch").await?;
             let sealed = tokio::select! {
                 biased;

@@ -81,7 +81,10 @@ pub(super) fn follow<V: View>(
     let is_bound = |link: &Link| link.role == Role::Source && link.limits.max_loss_ms > 0;
     let id = link.key.id;
     let now = Moment::of(&session.group);
-    if before.is_none_or(|before| before.term != link.term || is_bound(before) != is_bound(link)) {
+    let begins_anew =
+        before.is_none_or(|before| before.term != link.term || is_bound(before) != is_bound(link));
+    // A suspended bound counts from the cut whose confirmation has put it back.
+    if begins_anew && !matches!(change, LinkChange::Confirm { .. }) {
         let start = Contact { at: now, term: context.at.term, confirmed_in: None };
         store(session, id, is_bound(link).then_some(start));
     } else if let LinkChange::Confirm { index, at } = change

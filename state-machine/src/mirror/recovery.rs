@@ -66,6 +66,11 @@ impl AwaitedCopy {
         keys::lane(link, u64::MAX - 12)
     }
 
+    /// Whether the confirmation of this entry ends the wait.
+    pub(super) fn ends_with(self, index: LogIndex) -> bool {
+        self.since <= index
+    }
+
     pub(crate) fn decode(row: Option<&[u8]>) -> Result<Option<Self>, ViewError> {
         let numbers = row.map(decode_numbers::<2>).transpose();
         let numbers = numbers.map_err(ViewError::damaged("the row about an awaited copy"))?;
@@ -90,7 +95,7 @@ pub(super) fn follow<V: View>(
     match change {
         LinkChange::Confirm { index, .. } => {
             let wait = AwaitedCopy::decode(session.row(&awaited)?.as_deref())?;
-            if wait.is_some_and(|wait| wait.since <= index) {
+            if wait.is_some_and(|wait| wait.ends_with(index)) {
                 session.set_row(awaited, None);
             }
         }

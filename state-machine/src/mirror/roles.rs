@@ -1,6 +1,6 @@
 //! Creating and deleting links, and changing which site writes. A change takes effect for all logs of the group at once.
 
-use super::{CopyOf, Following, Fork, Link, LinkKey, Role, ages, loss, recovery};
+use super::{CopyOf, Following, Fork, Link, LinkKey, Role, ages, loss, recovery, suspension};
 use crate::{
     access::Action,
     apply::{Context, Done, Session},
@@ -83,7 +83,7 @@ pub(super) fn apply<V: View>(
             }
             enter(session, &mut link, role, term, context);
             // The bound would stop the source until the mirror has caught up.
-            link.limits.max_loss_ms = 0;
+            suspension::begin(session, &mut link);
             if role == Role::Copy {
                 forget_proofs(session, &mut link, context)?;
             }
@@ -134,7 +134,8 @@ pub(super) fn apply<V: View>(
             }
             enter(session, &mut link, Role::Source, term, context);
             // The bound would stop this site too, because the peer confirms nothing.
-            (link.forced, link.limits.max_loss_ms) = (true, 0);
+            suspension::begin(session, &mut link);
+            link.forced = true;
             renamed = promote(session, &link)?;
         }
         (LinkChange::Rejoined { term }, Role::Source) if term == link.term => link.forced = false,
@@ -158,9 +159,16 @@ pub(super) fn apply<V: View>(
             link.limits = limits;
             if limits.max_loss_ms == 0 {
                 session.set_row(loss::key(key.id), None);
+            } else {
+                suspension::set(session, &link, 0);
             }
         }
-        (LinkChange::Confirm { index, at }, _) => loss::confirm(session, key.id, index, at)?,
+        (LinkChange::Suspend { .. }, _) if link.limits.max_loss_ms > 0 => {}
+        (LinkChange::Suspend { max_loss_ms }, _) => suspension::set(session, &link, max_loss_ms),
+        (LinkChange::Confirm { index, at }, _) => {
+            loss::confirm(session, key.id, index, at)?;
+            suspension::end_if_current(session, &mut link, index, at)?;
+        }
         (LinkChange::Delete, role) => {
             if role == Role::Copy && !copies(session, key)?.is_empty() {
                 return refuse("it still has copies here: --keep-copies keeps them".to_owned());

@@ -107,7 +107,7 @@ fn lost_records_are_named_saved_and_can_be_appended_again() {
     assert_eq!(link(&us)["role"], "copy");
     let promoted = us.ok(&["mirror", "promote", "dr", "--force"]);
     assert!(promoted.starts_with("Last proven age: "), "{promoted}");
-    has(&promoted, "--max-loss (1h 00m) was switched off");
+    has(&promoted, "--max-loss (1h 00m) is suspended until the mirror has caught up");
     has(link(&us)["attention"].as_str().expect("a text"), &us.printed("mirror rejoin"));
 
     has(&us.ok(&line("rejoin", &eu, &["--dry-run"])), "a/1: offsets 1 to 2\n  a/2: offsets 0 to 0");

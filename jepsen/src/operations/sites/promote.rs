@@ -16,6 +16,7 @@ use crate::{
     checks::sites::until_copied,
     finding::Finding,
     operations::Context,
+    wait::{TIMEOUT, until_slowly},
     workload::{loads::Handover, sites::SHARED},
     world::{
         cluster::Cluster,
@@ -94,7 +95,28 @@ pub(super) async fn promote(context: &Context<'_>, max_loss_ms: Option<u64>) -> 
     }
     old.rejoin(context).await?;
     context.healed().await;
+    if let Some(ms) = max_loss_ms {
+        until_bounded(context, to, ms).await?;
+        // Other faults expect appends to go on while the mirror is down.
+        let lift = ["set", LINK, "--max-loss", "0"];
+        commands::run(mirror::command(world, to, Some(from), &lift)?).await?;
+    }
     Ok(())
+}
+
+/// Waits until the bound that the promotion has suspended applies at the new source.
+async fn until_bounded(context: &Context<'_>, source: usize, max_loss_ms: u64) -> Result<()> {
+    let is_bounded = async || {
+        let view = context.world.site(source).view().await;
+        let rows = view.statuses.values().flat_map(|status| &status.links);
+        // Below format level 15, a promotion turns the bound off.
+        let suspended = rows.filter(|row| row.name == LINK && row.suspended_max_loss_ms.is_some());
+        let mut bounds = suspended.map(|row| row.max_loss_ms);
+        ensure!(bounds.all(|ms| ms == max_loss_ms), "--max-loss doesn't apply");
+        Ok(())
+    };
+    let bounded = until_slowly("after the rejoin", TIMEOUT, is_bounded).await;
+    Ok(bounded.map_err(|why| Finding { name: "unprotected", what: format!("{why:#}") })?)
 }
 
 /// Cuts the runners off from the source, and then appends records that the promotion will lose.

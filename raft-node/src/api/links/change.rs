@@ -85,6 +85,7 @@ fn link_change(
                 }
             }
             Change::Retire(_) => LinkChange::Retire,
+            Change::SuspendMaxLossMs(max_loss_ms) => LinkChange::Suspend { max_loss_ms },
             Change::Revive(id) => LinkChange::Revive { peer: peer(context, &id)? },
         },
     )
@@ -113,6 +114,9 @@ pub(in crate::api) async fn change(
             "a whole topic, or this change of a link,",
         )
         .await?;
+    }
+    if matches!(change, LinkChange::Suspend { .. }) {
+        levels::needs(context, id, FormatLevel::SERVICE, "a suspended bound on loss").await?;
     }
     let (outcome, (link, ..)) = context.execute(id, caller.asks(command), deadline).await?;
     if !matches!(change, LinkChange::Confirm { .. }) {

@@ -75,7 +75,7 @@ pub(super) enum Command {
         quorate mirror follow far --from us.toml --save-lost lost/\n\n\
         Runs at the mirror, and can be repeated. --from names the new source; the old one is not \
         needed. It saves the records that only this site has. A runner with the same --from then \
-        cuts the copies at their forks, and copies only the difference. --max-loss is switched off. \
+        cuts the copies at their forks, and copies only the difference. --max-loss is suspended meanwhile. \
         You need replicate and operate at both sites.")]
     Follow(RejoinArgs),
     /// End a link, and keep or delete its copies
@@ -230,7 +230,7 @@ pub(super) struct DeleteArgs {
     Without --force, it only shows what this site has, and exits with 1. It is refused while the \
     source answers a runner: use quorate mirror switch, or quorate mirror delete --keep-copies for \
     a drill. A runner makes the old source read-only as soon as it reaches it. The logs get new \
-    incarnations, so readers and writers must start again, and --max-loss is switched off. It names \
+    incarnations, so readers and writers must start again, and --max-loss is suspended. It names \
     the Kafka transactions that may be incomplete; --other-site with the old source's profile completes \
     that list if the site answers.")]
 pub(super) struct PromoteArgs {

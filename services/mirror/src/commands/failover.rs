@@ -20,11 +20,13 @@ use super::{
     lost::{self, Keep, Saver},
     newest,
     sites::{DIAGNOSIS_TIMEOUT, Sites},
+    status::lifted_bound,
     time, topics,
     transactions::{self, OldSource},
 };
 use crate::{
-    Error, Loss, LostLog, LostTopic, Preview, status::missing_groups, topics::name_topics,
+    Error, Loss, LostLog, LostTopic, Preview, links::wanted_max_loss_ms, status::missing_groups,
+    topics::name_topics,
 };
 
 /// A longer list would delay the promotion, and hide the age.
@@ -105,12 +107,13 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         findings.insert(0, '\n');
     }
     let name = shell::word(name);
-    let loss = link.limits.max_loss_ms;
+    let loss = link.groups.iter().map(wanted_max_loss_ms).max().unwrap_or_default();
+    let resumes = link.groups.iter().all(|row| row.suspended_max_loss_ms.is_some());
     let rejoin = target::command(
         Destructive::MirrorRejoin,
         &format!("--from {from} --save-lost DIR {operand}"),
     );
-    let bound = (loss > 0).then(|| format!("--max-loss ({}) was switched off.\n", time(loss)));
+    let bound = (loss > 0).then(|| lifted_bound(loss, resumes));
     output.answer(&document, || match force {
         false => format!(
             "{doubts}{findings}\nNothing was changed. If the source is lost, add --force to accept the loss.\n\

@@ -13,7 +13,7 @@ use super::{
     failover::{CHECK_FIRST, loss_document, loss_text},
     lost::{self, Keep, Saver},
     sites::Sites,
-    time,
+    status::lifted_bound,
 };
 use crate::{Loss, Surplus};
 
@@ -81,7 +81,7 @@ fn consequences(args: &RejoinArgs, surplus: &Surplus, is_done: bool) -> String {
         shell::operand(&args.link.name)
     );
     if surplus.max_loss_ms > 0 {
-        text += &format!("--max-loss ({}) was switched off.\n", time(surplus.max_loss_ms));
+        text += &lifted_bound(surplus.max_loss_ms, surplus.keeps_max_loss);
     }
     text + if args.save_lost.is_some() && surplus.loss.records() > 0 { CHECK_FIRST } else { "" }
 }
