@@ -7,10 +7,10 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::join_all;
-pub use quorate_proto::admin::v1::ServiceKind;
+pub use quorate_proto::admin::v1::{ServiceKind, Shortfall};
 use quorate_proto::{
     admin::v1::{ReportServiceRequest, ReportServiceResponse, ServiceReport},
-    services::MAX_NAME_BYTES,
+    services::{MAX_KIND_BYTES, MAX_NAME_BYTES, MAX_SENTENCE_BYTES, MAX_SHORTFALLS},
 };
 use tokio::sync::oneshot;
 
@@ -38,7 +38,7 @@ const LEAVE_WITHIN: Duration = Duration::from_secs(3);
 /// A service's entry on the status page, from [`Client::announce`].
 ///
 /// Call [`Presence::leave`] when the service stops on purpose. If this is dropped instead, the
-/// reports end, and the service is shown as silent for an hour.
+/// reports end, and the service is shown as silent, with an alarm, for an hour.
 #[must_use = "the reports end when this is dropped"]
 pub struct Presence {
     reporter: Arc<Reporter>,
@@ -60,20 +60,38 @@ impl Client {
     /// The reports are sent in the background, and their failures affect nothing else. They need a
     /// principal on a secured cluster, but no permission. Nodes before release 0.9.0 list nothing.
     pub fn announce(&self, kind: ServiceKind, name: &str) -> Presence {
+        self.announce_with(kind, name, Vec::new)
+    }
+
+    /// Like [`Client::announce`]. Each report also has the result of `shortfalls`: the parts of its
+    /// work that the service can't do at the moment. `quorate status` shows the first eight, and
+    /// 512 bytes of each text, and the nodes raise the alarm `service_failing`. Nodes before release
+    /// 0.10.0 ignore them.
+    pub fn announce_with(
+        &self,
+        kind: ServiceKind,
+        name: &str,
+        shortfalls: impl Fn() -> Vec<Shortfall> + Send + Sync + 'static,
+    ) -> Presence {
         // Other systems have no such file, and the service is then listed without a host.
         let host = std::fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
         let report = ServiceReport {
             instance: rand::random(),
             kind: kind.into(),
-            name: shortened(name),
-            host: shortened(host.trim()),
+            name: shortened(name, MAX_NAME_BYTES),
+            host: shortened(host.trim(), MAX_NAME_BYTES),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: 0,
             silent_after_ms: SILENT_AFTER.as_millis() as u64,
             stopped: false,
+            shortfalls: Vec::new(),
         };
-        let reporter =
-            Arc::new(Reporter { shared: self.shared.clone(), report, started: runtime::now() });
+        let reporter = Arc::new(Reporter {
+            shared: self.shared.clone(),
+            report,
+            shortfalls: Box::new(shortfalls),
+            started: runtime::now(),
+        });
         let (running, ended) = oneshot::channel();
         let background = reporter.clone();
         runtime::spawn(async move {
@@ -99,8 +117,18 @@ impl Presence {
     }
 }
 
-fn shortened(text: &str) -> String {
-    let mut end = text.len().min(MAX_NAME_BYTES);
+/// A node refuses a report that exceeds a limit, and the service would then seem silent.
+fn within_limits(shortfalls: &[Shortfall]) -> Vec<Shortfall> {
+    let cut = |shortfall: &Shortfall| Shortfall {
+        kind: shortened(&shortfall.kind, MAX_KIND_BYTES),
+        problem: shortened(&shortfall.problem, MAX_SENTENCE_BYTES),
+        action: shortened(&shortfall.action, MAX_SENTENCE_BYTES),
+    };
+    shortfalls.iter().take(MAX_SHORTFALLS).map(cut).collect()
+}
+
+fn shortened(text: &str, max_bytes: usize) -> String {
+    let mut end = text.len().min(max_bytes);
     while !text.is_char_boundary(end) {
         end -= 1;
     }
@@ -110,6 +138,7 @@ fn shortened(text: &str) -> String {
 struct Reporter {
     shared: Arc<Shared>,
     report: ServiceReport,
+    shortfalls: Box<dyn Fn() -> Vec<Shortfall> + Send + Sync>,
     started: Instant,
 }
 
@@ -185,7 +214,8 @@ impl Reporter {
 
     fn request(&self, stopped: bool) -> ReportServiceRequest {
         let uptime_ms = self.started.elapsed().as_millis() as u64;
-        let report = ServiceReport { uptime_ms, stopped, ..self.report.clone() };
+        let shortfalls = within_limits(&(self.shortfalls)());
+        let report = ServiceReport { uptime_ms, stopped, shortfalls, ..self.report.clone() };
         ReportServiceRequest { report: Some(report) }
     }
 }
@@ -260,6 +290,15 @@ mod tests {
 
     #[test]
     fn a_long_name_is_cut_between_characters() {
-        assert_eq!(shortened(&"é".repeat(200)), "é".repeat(127));
+        assert_eq!(shortened(&"é".repeat(200), MAX_NAME_BYTES), "é".repeat(127));
+    }
+
+    #[test]
+    fn shortfalls_are_cut_to_what_a_node_accepts() {
+        let long = "x".repeat(1000);
+        let shortfall = Shortfall { kind: long.clone(), problem: long.clone(), action: long };
+        let sent = within_limits(&vec![shortfall; 9]);
+        let Shortfall { kind, problem, action } = &sent[0];
+        assert_eq!([sent.len(), kind.len(), problem.len(), action.len()], [8, 64, 512, 512]);
     }
 }

@@ -206,6 +206,30 @@ tests:
         exp_samples:
           - {labels: 'ALERTS{alertname="QuorateDiskStalled",alertstate="firing",cluster="one",instance="a",severity="page"}', value: 1}
 
+  - name: a disk fills up
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="disk_filling"}', values: '1x10 0x20'}
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="disk_full"}', values: '0x10 1x20'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertstate="firing"}'
+        eval_time: 6m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="QuorateDiskFilling",alertstate="firing",cluster="one",instance="a",severity="page"}', value: 1}
+
+  - name: a dead service has one alert, whether it is scraped or not
+    interval: 15s
+    input_series:
+      - {series: 'quorate_alarm{cluster="one",instance="a",name="service_failing"}', values: '1x30'}
+      - {series: 'quorate_alarm{cluster="two",instance="a",name="service_failing"}', values: '1x30'}
+      - {series: 'up{cluster="two",instance="s",job="quorate-services"}', values: '0x30'}
+    promql_expr_test:
+      - expr: 'count by (alertname, alertstate, cluster) (ALERTS)'
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="QuorateNodesReportService",alertstate="firing",cluster="one"}', value: 1}
+          - {labels: '{alertname="QuorateServiceDown",alertstate="firing",cluster="two"}', value: 1}
+
   - name: a zone is down, while in another cluster one node is cut off
     interval: 15s
     input_series:

@@ -2,13 +2,29 @@
 
 use std::{collections::BTreeMap, iter::once};
 
-use crate::admin::v1::{Alarm, StatusResponse};
+use crate::{
+    admin::v1::{Alarm, StatusResponse},
+    groups, protection, services,
+};
 
 /// Name of the alarm that a member does not answer.
 pub const NODE_DOWN: &str = "node_down";
 
 /// Name of the alarm that the clock of a node or of a group is wrong.
 pub const CLOCK_WRONG: &str = "clock_wrong";
+
+/// Name of the alarm that a group has no leader.
+pub const NO_LEADER: &str = "no_leader";
+
+/// Name of the alarm that a gateway, an archiver or a mirror is silent, or has a shortfall.
+pub const SERVICE_FAILING: &str = "service_failing";
+
+/// Name of the alarm that a node has damage that is not repaired.
+pub const DATA_DAMAGED: &str = "data_damaged";
+
+/// A replica's age is proven by a leader that a majority has confirmed. A node raises [`NO_LEADER`]
+/// only after this long without a leader, so a younger proof refutes it.
+pub const LED_WITHIN_MS: u64 = 3_000;
 
 /// The others may not have noticed yet that a node with less uptime is back.
 const NOTICED_WITHIN_MS: u64 = 5_000;
@@ -26,14 +42,28 @@ pub fn unreached<'a>(
     running.map(|status| status.node_id).filter(is_silent).collect()
 }
 
-/// The alarm that `node` runs, but that some of the others can't call it.
-fn broken_links<'a>(
+/// The nodes that can't call `node`, which runs.
+fn failed_callers<'a>(
     node: &StatusResponse,
     statuses: impl Iterator<Item = &'a StatusResponse>,
+) -> Vec<&'a StatusResponse> {
+    statuses.filter(|by| unreached(by, once(node)).contains(&node.node_id)).collect()
+}
+
+/// The alarm that `node` runs, but that some of the others can't call it. A node that most others
+/// can't call has one such alarm, and adds none about the nodes that it can't call itself.
+fn broken_links<'a>(
+    node: &StatusResponse,
+    statuses: impl Iterator<Item = &'a StatusResponse> + Clone,
 ) -> Option<Alarm> {
     let node_id = node.node_id;
-    let callers: Vec<&StatusResponse> =
-        statuses.filter(|by| unreached(by, once(node)).contains(&node_id)).collect();
+    let callers = failed_callers(node, statuses.clone());
+    let is_isolated = |one: &StatusResponse| {
+        failed_callers(one, statuses.clone()).len() * 2 > statuses.clone().count()
+    };
+    if callers.iter().all(|caller| is_isolated(caller)) && !is_isolated(node) {
+        return None;
+    }
     let raised = callers.iter().flat_map(|caller| &caller.alarms);
     let first = raised
         .filter(|alarm| alarm.name == NODE_DOWN && alarm.node_id == node_id)
@@ -53,9 +83,50 @@ fn is_inferred(alarm: &Alarm, by: &StatusResponse) -> bool {
     alarm.name == "zone_down" || alarm.group.is_some_and(is_elsewhere)
 }
 
+/// Whether other nodes know better than the node `by`, which may be cut off from a group's leader or
+/// from a service.
+fn is_disproved<'a>(
+    alarm: &Alarm,
+    by: &StatusResponse,
+    statuses: impl Iterator<Item = &'a StatusResponse> + Clone,
+) -> bool {
+    let cluster = statuses.filter(|status| status.cluster_id == by.cluster_id);
+    match alarm.name.as_str() {
+        NO_LEADER => cluster.flat_map(|status| &status.groups).any(|replica| {
+            alarm.group == Some(replica.group)
+                && replica.age_ms.is_some_and(|age_ms| age_ms < LED_WITHIN_MS)
+        }),
+        SERVICE_FAILING => {
+            let protections = protection::of_nodes(cluster.clone());
+            let listed = services::joined(cluster);
+            !listed.iter().any(|one| protection::is_failing(one, protections.iter().copied()))
+        }
+        _ => false,
+    }
+}
+
+/// Whether one of the `raised` alarms names the cause of this one.
+fn is_symptom(alarm: &Alarm, raised: &[Alarm], groups: &[groups::Group<'_>]) -> bool {
+    let has = |name: &str, node_id: u64| {
+        raised.iter().any(|other| other.name == name && other.node_id == node_id)
+    };
+    match alarm.name.as_str() {
+        "damage_repaired" => has(DATA_DAMAGED, alarm.node_id),
+        "voters_missing" => groups.iter().any(|group| {
+            let down = group.voters.iter().filter(|node| group.down.contains(node));
+            let named = down.filter(|node| has(NODE_DOWN, **node)).count();
+            alarm.group == Some(group.number)
+                && named > 0
+                && group.live_voters() + named >= group.wanted_voters
+        }),
+        _ => false,
+    }
+}
+
 /// The alarms of all nodes that answered, without duplicates: critical ones first, then the oldest. An alarm that a
 /// node doesn't answer names the broken links instead, if that node is among those that did. The conclusions of a
-/// node that is cut off from at least half of them are dropped.
+/// node that is cut off from at least half of them are dropped, and so are alarms that other nodes disprove, or
+/// whose cause has an alarm of its own.
 #[must_use]
 pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) -> Vec<Alarm> {
     let up = |id: u64| statuses.clone().any(|status| status.node_id == id);
@@ -64,8 +135,11 @@ pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) ->
         let is_refuted = |alarm: &&Alarm| alarm.name == NODE_DOWN && up(alarm.node_id);
         let is_cut_off =
             status.alarms.iter().filter(is_refuted).count() * 2 >= statuses.clone().count();
-        let is_doubtful =
-            |alarm: &&Alarm| is_refuted(alarm) || (is_cut_off && is_inferred(alarm, status));
+        let is_doubtful = |alarm: &&Alarm| {
+            is_refuted(alarm)
+                || (is_cut_off && is_inferred(alarm, status))
+                || is_disproved(alarm, status, statuses.clone())
+        };
         status.alarms.iter().filter(|alarm| !is_doubtful(alarm)).collect::<Vec<_>>()
     };
     for alarm in statuses.clone().flat_map(credible) {
@@ -73,46 +147,14 @@ pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) ->
         let known = alarms.entry(about).or_insert_with(|| alarm.clone());
         known.since_ms = known.since_ms.min(alarm.since_ms);
     }
-    let mut alarms: Vec<Alarm> = alarms.into_values().collect();
+    let raised: Vec<Alarm> = alarms.into_values().collect();
+    let groups = groups::joined(statuses.clone());
+    let causes = raised.iter().filter(|alarm| !is_symptom(alarm, &raised, &groups));
+    let mut alarms: Vec<Alarm> = causes.cloned().collect();
     alarms.extend(statuses.clone().filter_map(|node| broken_links(node, statuses.clone())));
     alarms.sort_by_key(|alarm| (!alarm.critical, alarm.since_ms));
     alarms
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn alarm(name: &str, node_id: u64, since_ms: u64, critical: bool) -> Alarm {
-        Alarm { name: name.to_owned(), node_id, since_ms, critical, ..Alarm::default() }
-    }
-
-    #[test]
-    fn each_alarm_is_there_once_since_it_was_first_seen() {
-        let status = |node_id, alarms: &[Alarm]| StatusResponse {
-            node_id,
-            alarms: alarms.to_vec(),
-            ..StatusResponse::default()
-        };
-        let statuses = [
-            status(1, &[alarm(NODE_DOWN, 3, 20, false), alarm("disk_full", 1, 30, true)]),
-            status(2, &[alarm(NODE_DOWN, 3, 10, false), alarm(NODE_DOWN, 1, 5, false)]),
-        ];
-        let found = joined(statuses.iter());
-        let names: Vec<_> =
-            found.iter().map(|a| (a.name.as_str(), a.node_id, a.since_ms)).collect();
-        assert_eq!(names, [("disk_full", 1, 30), (NODE_DOWN, 3, 10)], "node 1 has answered");
-    }
-
-    #[test]
-    fn a_node_that_is_cut_off_does_not_declare_zones_or_groups_down() {
-        let mut statuses =
-            [1, 2, 3].map(|node_id| StatusResponse { node_id, ..StatusResponse::default() });
-        let lost = Alarm { group: Some(7), ..alarm("no_leader", 0, 0, true) };
-        statuses[0].alarms =
-            vec![alarm("zone_down", 0, 0, false), lost, alarm(NODE_DOWN, 2, 0, false)];
-        assert_eq!(joined(statuses.iter()).len(), 2);
-        statuses[0].alarms.push(alarm(NODE_DOWN, 3, 0, false));
-        assert_eq!(joined(statuses.iter()), []);
-    }
-}
+mod tests;

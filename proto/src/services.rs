@@ -13,6 +13,15 @@ pub const MAX_NAME_BYTES: usize = 255;
 /// The longest version in a report.
 pub const MAX_VERSION_BYTES: usize = 64;
 
+/// The most shortfalls in a report.
+pub const MAX_SHORTFALLS: usize = 8;
+
+/// The longest kind of a shortfall.
+pub const MAX_KIND_BYTES: usize = 64;
+
+/// The longest problem or action of a shortfall.
+pub const MAX_SENTENCE_BYTES: usize = 512;
+
 impl ServiceKind {
     /// Its name in tables and in JSON.
     #[must_use]

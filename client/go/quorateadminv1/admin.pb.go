@@ -429,7 +429,7 @@ func (x MemberGoal_Kind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use MemberGoal_Kind.Descriptor instead.
 func (MemberGoal_Kind) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64, 0}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68, 0}
 }
 
 // Allows some actions on some logs. There are no deny rules: anything that no rule allows is refused.
@@ -1437,7 +1437,10 @@ type WhoAmIResponse struct {
 	Subject string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The fewest voters that one of this node's groups has. A majority of them stores each acknowledged record. 0: the
 	// node has no group yet, or runs a release before 0.10.0.
-	Voters        uint32 `protobuf:"varint,11,opt,name=voters,proto3" json:"voters,omitempty"`
+	Voters uint32 `protobuf:"varint,11,opt,name=voters,proto3" json:"voters,omitempty"`
+	// Like `links`: the last 16 that were deleted at format level 15, as they were then, the latest first. Both sites may
+	// have kept the logs, and a client with both stays with the one that was the source.
+	EndedLinks    []*LinkStatus `protobuf:"bytes,20,rep,name=ended_links,json=endedLinks,proto3" json:"ended_links,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1547,6 +1550,13 @@ func (x *WhoAmIResponse) GetVoters() uint32 {
 		return x.Voters
 	}
 	return 0
+}
+
+func (x *WhoAmIResponse) GetEndedLinks() []*LinkStatus {
+	if x != nil {
+		return x.EndedLinks
+	}
+	return nil
 }
 
 // The limits that apply to a caller: the lowest of its own, and of the principals that are charged for it.
@@ -1786,7 +1796,10 @@ type StatusResponse struct {
 	// The services that have reported to this node. Other nodes may have newer reports of the same instances.
 	Services []*ServiceStatus `protobuf:"bytes,26,rep,name=services,proto3" json:"services,omitempty"`
 	// The time on which most voters agree, milliseconds since the Unix epoch. Absent if this node knows of none.
-	AgreedTimeMs  *uint64 `protobuf:"varint,27,opt,name=agreed_time_ms,json=agreedTimeMs,proto3,oneof" json:"agreed_time_ms,omitempty"`
+	AgreedTimeMs *uint64 `protobuf:"varint,27,opt,name=agreed_time_ms,json=agreedTimeMs,proto3,oneof" json:"agreed_time_ms,omitempty"`
+	// The archives and links, with what this node knows against them. The reports in `services` can add more. Releases
+	// before 0.10.0 send none.
+	Protections   []*Protection `protobuf:"bytes,28,rep,name=protections,proto3" json:"protections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1989,6 +2002,148 @@ func (x *StatusResponse) GetAgreedTimeMs() uint64 {
 	return 0
 }
 
+func (x *StatusResponse) GetProtections() []*Protection {
+	if x != nil {
+		return x.Protections
+	}
+	return nil
+}
+
+// Whether an archive or a link protects what it should.
+type Protection struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// ARCHIVER for an archive, and MIRROR for a link.
+	Kind ServiceKind `protobuf:"varint,1,opt,name=kind,proto3,enum=quorate.admin.v1.ServiceKind" json:"kind,omitempty"`
+	Name string      `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// Only for an archive. Its archiver reports under this name.
+	Location string `protobuf:"bytes,3,opt,name=location,proto3" json:"location,omitempty"`
+	// Empty: nothing is known to be wrong.
+	Shortfalls    []*Shortfall `protobuf:"bytes,4,rep,name=shortfalls,proto3" json:"shortfalls,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Protection) Reset() {
+	*x = Protection{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Protection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Protection) ProtoMessage() {}
+
+func (x *Protection) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Protection.ProtoReflect.Descriptor instead.
+func (*Protection) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+}
+
+func (x *Protection) GetKind() ServiceKind {
+	if x != nil {
+		return x.Kind
+	}
+	return ServiceKind_SERVICE_KIND_UNSPECIFIED
+}
+
+func (x *Protection) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Protection) GetLocation() string {
+	if x != nil {
+		return x.Location
+	}
+	return ""
+}
+
+func (x *Protection) GetShortfalls() []*Shortfall {
+	if x != nil {
+		return x.Shortfalls
+	}
+	return nil
+}
+
+// Something that an archive, a link or a service should do, and doesn't.
+type Shortfall struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For programs, such as "behind" or "no_holds". At most 64 bytes.
+	Kind string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
+	// What is wrong and what to do, in whole sentences. At most 512 bytes each.
+	Problem       string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
+	Action        string `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Shortfall) Reset() {
+	*x = Shortfall{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Shortfall) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Shortfall) ProtoMessage() {}
+
+func (x *Shortfall) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Shortfall.ProtoReflect.Descriptor instead.
+func (*Shortfall) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *Shortfall) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *Shortfall) GetProblem() string {
+	if x != nil {
+		return x.Problem
+	}
+	return ""
+}
+
+func (x *Shortfall) GetAction() string {
+	if x != nil {
+		return x.Action
+	}
+	return ""
+}
+
 // What a service says about itself. Nothing verifies it.
 type ServiceReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2005,14 +2160,16 @@ type ServiceReport struct {
 	// The service counts as silent if it sends no further report for this long.
 	SilentAfterMs uint64 `protobuf:"varint,7,opt,name=silent_after_ms,json=silentAfterMs,proto3" json:"silent_after_ms,omitempty"`
 	// The service was stopped on purpose, and this is its last report.
-	Stopped       bool `protobuf:"varint,8,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	Stopped bool `protobuf:"varint,8,opt,name=stopped,proto3" json:"stopped,omitempty"`
+	// The parts of its work that it can't do. At most 8. Releases before 0.10.0 ignore them.
+	Shortfalls    []*Shortfall `protobuf:"bytes,9,rep,name=shortfalls,proto3" json:"shortfalls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ServiceReport) Reset() {
 	*x = ServiceReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2181,7 @@ func (x *ServiceReport) String() string {
 func (*ServiceReport) ProtoMessage() {}
 
 func (x *ServiceReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[20]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2194,7 @@ func (x *ServiceReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceReport.ProtoReflect.Descriptor instead.
 func (*ServiceReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{20}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ServiceReport) GetInstance() uint64 {
@@ -2096,6 +2253,13 @@ func (x *ServiceReport) GetStopped() bool {
 	return false
 }
 
+func (x *ServiceReport) GetShortfalls() []*Shortfall {
+	if x != nil {
+		return x.Shortfalls
+	}
+	return nil
+}
+
 type ReportServiceRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Report        *ServiceReport         `protobuf:"bytes,1,opt,name=report,proto3" json:"report,omitempty"`
@@ -2105,7 +2269,7 @@ type ReportServiceRequest struct {
 
 func (x *ReportServiceRequest) Reset() {
 	*x = ReportServiceRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2117,7 +2281,7 @@ func (x *ReportServiceRequest) String() string {
 func (*ReportServiceRequest) ProtoMessage() {}
 
 func (x *ReportServiceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[21]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2130,7 +2294,7 @@ func (x *ReportServiceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServiceRequest.ProtoReflect.Descriptor instead.
 func (*ReportServiceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{21}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReportServiceRequest) GetReport() *ServiceReport {
@@ -2151,7 +2315,7 @@ type ReportServiceResponse struct {
 
 func (x *ReportServiceResponse) Reset() {
 	*x = ReportServiceResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2163,7 +2327,7 @@ func (x *ReportServiceResponse) String() string {
 func (*ReportServiceResponse) ProtoMessage() {}
 
 func (x *ReportServiceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[22]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2176,7 +2340,7 @@ func (x *ReportServiceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportServiceResponse.ProtoReflect.Descriptor instead.
 func (*ReportServiceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{22}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReportServiceResponse) GetOtherNodes() []string {
@@ -2200,7 +2364,7 @@ type ServiceStatus struct {
 
 func (x *ServiceStatus) Reset() {
 	*x = ServiceStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2212,7 +2376,7 @@ func (x *ServiceStatus) String() string {
 func (*ServiceStatus) ProtoMessage() {}
 
 func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[23]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2225,7 +2389,7 @@ func (x *ServiceStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ServiceStatus.ProtoReflect.Descriptor instead.
 func (*ServiceStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{23}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *ServiceStatus) GetReport() *ServiceReport {
@@ -2293,13 +2457,19 @@ type LinkStatus struct {
 	KeepsAges bool `protobuf:"varint,32,opt,name=keeps_ages,json=keepsAges,proto3" json:"keeps_ages,omitempty"`
 	// Only from ListLinks: the patterns on which the caller lacks `replicate`.
 	RefusedPatterns []string `protobuf:"bytes,33,rep,name=refused_patterns,json=refusedPatterns,proto3" json:"refused_patterns,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Copy, from format level 15 on: the cursors that were created here, and that the source's cursors of the same names
+	// have replaced within the last day. At most the last 64.
+	ReplacedCursors []*ReplacedCursor `protobuf:"bytes,34,rep,name=replaced_cursors,json=replacedCursors,proto3" json:"replaced_cursors,omitempty"`
+	// The bound that a forced promotion or a new peer has suspended, so that `max_loss_ms` is 0. It applies again when the
+	// mirror has caught up. 0: none. Absent below format level 15, where such a bound stays off.
+	SuspendedMaxLossMs *uint64 `protobuf:"varint,40,opt,name=suspended_max_loss_ms,json=suspendedMaxLossMs,proto3,oneof" json:"suspended_max_loss_ms,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *LinkStatus) Reset() {
 	*x = LinkStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2311,7 +2481,7 @@ func (x *LinkStatus) String() string {
 func (*LinkStatus) ProtoMessage() {}
 
 func (x *LinkStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[24]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2324,7 +2494,7 @@ func (x *LinkStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkStatus.ProtoReflect.Descriptor instead.
 func (*LinkStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{24}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *LinkStatus) GetName() string {
@@ -2488,6 +2658,81 @@ func (x *LinkStatus) GetRefusedPatterns() []string {
 	return nil
 }
 
+func (x *LinkStatus) GetReplacedCursors() []*ReplacedCursor {
+	if x != nil {
+		return x.ReplacedCursors
+	}
+	return nil
+}
+
+func (x *LinkStatus) GetSuspendedMaxLossMs() uint64 {
+	if x != nil && x.SuspendedMaxLossMs != nil {
+		return *x.SuspendedMaxLossMs
+	}
+	return 0
+}
+
+type ReplacedCursor struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Log    string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	Cursor string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	// Its first unacknowledged record at that time.
+	Offset        uint64 `protobuf:"varint,3,opt,name=offset,proto3" json:"offset,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReplacedCursor) Reset() {
+	*x = ReplacedCursor{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReplacedCursor) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReplacedCursor) ProtoMessage() {}
+
+func (x *ReplacedCursor) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReplacedCursor.ProtoReflect.Descriptor instead.
+func (*ReplacedCursor) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ReplacedCursor) GetLog() string {
+	if x != nil {
+		return x.Log
+	}
+	return ""
+}
+
+func (x *ReplacedCursor) GetCursor() string {
+	if x != nil {
+		return x.Cursor
+	}
+	return ""
+}
+
+func (x *ReplacedCursor) GetOffset() uint64 {
+	if x != nil {
+		return x.Offset
+	}
+	return 0
+}
+
 // What a node of the source knows about its mirror.
 type LinkContact struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2505,7 +2750,7 @@ type LinkContact struct {
 
 func (x *LinkContact) Reset() {
 	*x = LinkContact{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2762,7 @@ func (x *LinkContact) String() string {
 func (*LinkContact) ProtoMessage() {}
 
 func (x *LinkContact) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[25]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2775,7 @@ func (x *LinkContact) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkContact.ProtoReflect.Descriptor instead.
 func (*LinkContact) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{25}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *LinkContact) GetSilentMs() uint64 {
@@ -2585,7 +2830,7 @@ type RunnerStatus struct {
 
 func (x *RunnerStatus) Reset() {
 	*x = RunnerStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2597,7 +2842,7 @@ func (x *RunnerStatus) String() string {
 func (*RunnerStatus) ProtoMessage() {}
 
 func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[26]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2610,7 +2855,7 @@ func (x *RunnerStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RunnerStatus.ProtoReflect.Descriptor instead.
 func (*RunnerStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{26}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RunnerStatus) GetName() string {
@@ -2691,7 +2936,7 @@ type Alarm struct {
 
 func (x *Alarm) Reset() {
 	*x = Alarm{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2703,7 +2948,7 @@ func (x *Alarm) String() string {
 func (*Alarm) ProtoMessage() {}
 
 func (x *Alarm) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[27]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2716,7 +2961,7 @@ func (x *Alarm) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Alarm.ProtoReflect.Descriptor instead.
 func (*Alarm) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{27}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Alarm) GetName() string {
@@ -2776,7 +3021,7 @@ type RecentRequest struct {
 
 func (x *RecentRequest) Reset() {
 	*x = RecentRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2788,7 +3033,7 @@ func (x *RecentRequest) String() string {
 func (*RecentRequest) ProtoMessage() {}
 
 func (x *RecentRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[28]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2801,7 +3046,7 @@ func (x *RecentRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentRequest.ProtoReflect.Descriptor instead.
 func (*RecentRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{28}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
 }
 
 type RecentResponse struct {
@@ -2825,7 +3070,7 @@ type RecentResponse struct {
 
 func (x *RecentResponse) Reset() {
 	*x = RecentResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2837,7 +3082,7 @@ func (x *RecentResponse) String() string {
 func (*RecentResponse) ProtoMessage() {}
 
 func (x *RecentResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[29]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2850,7 +3095,7 @@ func (x *RecentResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecentResponse.ProtoReflect.Descriptor instead.
 func (*RecentResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{29}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *RecentResponse) GetUntilMs() uint64 {
@@ -2926,7 +3171,7 @@ type TopicShare struct {
 
 func (x *TopicShare) Reset() {
 	*x = TopicShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2938,7 +3183,7 @@ func (x *TopicShare) String() string {
 func (*TopicShare) ProtoMessage() {}
 
 func (x *TopicShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[30]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2951,7 +3196,7 @@ func (x *TopicShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TopicShare.ProtoReflect.Descriptor instead.
 func (*TopicShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{30}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TopicShare) GetName() string {
@@ -3028,7 +3273,7 @@ type ConsumerShare struct {
 
 func (x *ConsumerShare) Reset() {
 	*x = ConsumerShare{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3040,7 +3285,7 @@ func (x *ConsumerShare) String() string {
 func (*ConsumerShare) ProtoMessage() {}
 
 func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[31]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3053,7 +3298,7 @@ func (x *ConsumerShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerShare.ProtoReflect.Descriptor instead.
 func (*ConsumerShare) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{31}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *ConsumerShare) GetCursor() string {
@@ -3084,7 +3329,7 @@ type KafkaGateway struct {
 
 func (x *KafkaGateway) Reset() {
 	*x = KafkaGateway{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3096,7 +3341,7 @@ func (x *KafkaGateway) String() string {
 func (*KafkaGateway) ProtoMessage() {}
 
 func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[32]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3109,7 +3354,7 @@ func (x *KafkaGateway) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KafkaGateway.ProtoReflect.Descriptor instead.
 func (*KafkaGateway) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{32}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *KafkaGateway) GetId() int32 {
@@ -3148,7 +3393,7 @@ type GroupCursors struct {
 
 func (x *GroupCursors) Reset() {
 	*x = GroupCursors{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3160,7 +3405,7 @@ func (x *GroupCursors) String() string {
 func (*GroupCursors) ProtoMessage() {}
 
 func (x *GroupCursors) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[33]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3173,7 +3418,7 @@ func (x *GroupCursors) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCursors.ProtoReflect.Descriptor instead.
 func (*GroupCursors) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{33}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *GroupCursors) GetGroup() uint32 {
@@ -3220,7 +3465,7 @@ type LaggingCursor struct {
 
 func (x *LaggingCursor) Reset() {
 	*x = LaggingCursor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3232,7 +3477,7 @@ func (x *LaggingCursor) String() string {
 func (*LaggingCursor) ProtoMessage() {}
 
 func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[34]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3245,7 +3490,7 @@ func (x *LaggingCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LaggingCursor.ProtoReflect.Descriptor instead.
 func (*LaggingCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{34}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *LaggingCursor) GetLog() string {
@@ -3303,7 +3548,7 @@ type Series struct {
 
 func (x *Series) Reset() {
 	*x = Series{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3315,7 +3560,7 @@ func (x *Series) String() string {
 func (*Series) ProtoMessage() {}
 
 func (x *Series) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[35]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3328,7 +3573,7 @@ func (x *Series) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Series.ProtoReflect.Descriptor instead.
 func (*Series) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{35}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Series) GetName() string {
@@ -3365,7 +3610,7 @@ type LeaderChange struct {
 
 func (x *LeaderChange) Reset() {
 	*x = LeaderChange{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3622,7 @@ func (x *LeaderChange) String() string {
 func (*LeaderChange) ProtoMessage() {}
 
 func (x *LeaderChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[36]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3635,7 @@ func (x *LeaderChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderChange.ProtoReflect.Descriptor instead.
 func (*LeaderChange) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{36}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LeaderChange) GetAtMs() uint64 {
@@ -3454,7 +3699,7 @@ type LogActivity struct {
 
 func (x *LogActivity) Reset() {
 	*x = LogActivity{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3711,7 @@ func (x *LogActivity) String() string {
 func (*LogActivity) ProtoMessage() {}
 
 func (x *LogActivity) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[37]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3724,7 @@ func (x *LogActivity) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogActivity.ProtoReflect.Descriptor instead.
 func (*LogActivity) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{37}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LogActivity) GetLog() *quoratev1.LogInfo {
@@ -3510,7 +3755,7 @@ type OpenPort struct {
 
 func (x *OpenPort) Reset() {
 	*x = OpenPort{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3767,7 @@ func (x *OpenPort) String() string {
 func (*OpenPort) ProtoMessage() {}
 
 func (x *OpenPort) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[38]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3780,7 @@ func (x *OpenPort) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenPort.ProtoReflect.Descriptor instead.
 func (*OpenPort) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{38}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *OpenPort) GetPort() string {
@@ -3574,7 +3819,7 @@ type ForwardStatus struct {
 
 func (x *ForwardStatus) Reset() {
 	*x = ForwardStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3586,7 +3831,7 @@ func (x *ForwardStatus) String() string {
 func (*ForwardStatus) ProtoMessage() {}
 
 func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[39]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3599,7 +3844,7 @@ func (x *ForwardStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardStatus.ProtoReflect.Descriptor instead.
 func (*ForwardStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{39}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *ForwardStatus) GetInFlight() uint64 {
@@ -3636,7 +3881,7 @@ type ReadCount struct {
 
 func (x *ReadCount) Reset() {
 	*x = ReadCount{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3648,7 +3893,7 @@ func (x *ReadCount) String() string {
 func (*ReadCount) ProtoMessage() {}
 
 func (x *ReadCount) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[40]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3661,7 +3906,7 @@ func (x *ReadCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadCount.ProtoReflect.Descriptor instead.
 func (*ReadCount) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{40}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ReadCount) GetLevel() string {
@@ -3734,7 +3979,7 @@ type GroupStatus struct {
 
 func (x *GroupStatus) Reset() {
 	*x = GroupStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3746,7 +3991,7 @@ func (x *GroupStatus) String() string {
 func (*GroupStatus) ProtoMessage() {}
 
 func (x *GroupStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[41]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3759,7 +4004,7 @@ func (x *GroupStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatus.ProtoReflect.Descriptor instead.
 func (*GroupStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{41}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *GroupStatus) GetGroup() uint32 {
@@ -3931,7 +4176,7 @@ type HeldBackBy struct {
 
 func (x *HeldBackBy) Reset() {
 	*x = HeldBackBy{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3943,7 +4188,7 @@ func (x *HeldBackBy) String() string {
 func (*HeldBackBy) ProtoMessage() {}
 
 func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[42]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3956,7 +4201,7 @@ func (x *HeldBackBy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HeldBackBy.ProtoReflect.Descriptor instead.
 func (*HeldBackBy) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{42}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HeldBackBy) GetNodeId() uint64 {
@@ -4004,7 +4249,7 @@ type Members struct {
 
 func (x *Members) Reset() {
 	*x = Members{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4016,7 +4261,7 @@ func (x *Members) String() string {
 func (*Members) ProtoMessage() {}
 
 func (x *Members) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[43]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4029,7 +4274,7 @@ func (x *Members) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Members.ProtoReflect.Descriptor instead.
 func (*Members) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{43}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Members) GetLogIndex() uint64 {
@@ -4078,7 +4323,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4090,7 +4335,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[44]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4103,7 +4348,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{44}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *Member) GetNodeId() uint64 {
@@ -4157,13 +4402,16 @@ type JoinRequest struct {
 	PeerAddress string `protobuf:"bytes,3,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
 	// Where clients will, as HOST:PORT.
 	ClientAddress string `protobuf:"bytes,4,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
+	// Requests for the services on that machine. The token must allow their principals. A member that
+	// only wants these sends neither certificate_request nor peer_address, and gets nothing else.
+	Services      []*ServiceCertificate `protobuf:"bytes,5,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4175,7 +4423,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[45]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4188,7 +4436,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{45}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *JoinRequest) GetSecret() []byte {
@@ -4219,6 +4467,67 @@ func (x *JoinRequest) GetClientAddress() string {
 	return ""
 }
 
+func (x *JoinRequest) GetServices() []*ServiceCertificate {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
+type ServiceCertificate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// kafka, gateway or archiver.
+	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
+	// In a request, a PKCS #10 request of which only the key counts. In a response, the certificate.
+	Pem           string `protobuf:"bytes,2,opt,name=pem,proto3" json:"pem,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ServiceCertificate) Reset() {
+	*x = ServiceCertificate{}
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ServiceCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ServiceCertificate) ProtoMessage() {}
+
+func (x *ServiceCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ServiceCertificate.ProtoReflect.Descriptor instead.
+func (*ServiceCertificate) Descriptor() ([]byte, []int) {
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+}
+
+func (x *ServiceCertificate) GetPrincipal() string {
+	if x != nil {
+		return x.Principal
+	}
+	return ""
+}
+
+func (x *ServiceCertificate) GetPem() string {
+	if x != nil {
+		return x.Pem
+	}
+	return ""
+}
+
 type JoinResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId []byte                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -4234,14 +4543,16 @@ type JoinResponse struct {
 	// The setting auth.administrators.
 	Administrators []string `protobuf:"bytes,7,rep,name=administrators,proto3" json:"administrators,omitempty"`
 	// The revocation lists in tls.crl, as PEM. Empty: there are none.
-	Revoked       string `protobuf:"bytes,8,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	Revoked string `protobuf:"bytes,8,opt,name=revoked,proto3" json:"revoked,omitempty"`
+	// One for each of the request's. Nodes before 0.10.0 send none.
+	Services      []*ServiceCertificate `protobuf:"bytes,9,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4253,7 +4564,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[46]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4266,7 +4577,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{46}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *JoinResponse) GetClusterId() []byte {
@@ -4325,6 +4636,13 @@ func (x *JoinResponse) GetRevoked() string {
 	return ""
 }
 
+func (x *JoinResponse) GetServices() []*ServiceCertificate {
+	if x != nil {
+		return x.Services
+	}
+	return nil
+}
+
 type JoinByNameRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The node's setting `name`.
@@ -4355,7 +4673,7 @@ type JoinByNameRequest struct {
 
 func (x *JoinByNameRequest) Reset() {
 	*x = JoinByNameRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4367,7 +4685,7 @@ func (x *JoinByNameRequest) String() string {
 func (*JoinByNameRequest) ProtoMessage() {}
 
 func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[47]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4380,7 +4698,7 @@ func (x *JoinByNameRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameRequest.ProtoReflect.Descriptor instead.
 func (*JoinByNameRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{47}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *JoinByNameRequest) GetName() string {
@@ -4459,7 +4777,7 @@ type JoinByNameResponse struct {
 
 func (x *JoinByNameResponse) Reset() {
 	*x = JoinByNameResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4471,7 +4789,7 @@ func (x *JoinByNameResponse) String() string {
 func (*JoinByNameResponse) ProtoMessage() {}
 
 func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[48]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4484,7 +4802,7 @@ func (x *JoinByNameResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinByNameResponse.ProtoReflect.Descriptor instead.
 func (*JoinByNameResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{48}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *JoinByNameResponse) GetAnswer() isJoinByNameResponse_Answer {
@@ -4542,7 +4860,7 @@ type WaitingNode struct {
 
 func (x *WaitingNode) Reset() {
 	*x = WaitingNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4554,7 +4872,7 @@ func (x *WaitingNode) String() string {
 func (*WaitingNode) ProtoMessage() {}
 
 func (x *WaitingNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[49]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4567,7 +4885,7 @@ func (x *WaitingNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingNode.ProtoReflect.Descriptor instead.
 func (*WaitingNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{49}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *WaitingNode) GetName() string {
@@ -4617,7 +4935,7 @@ type NodePlace struct {
 
 func (x *NodePlace) Reset() {
 	*x = NodePlace{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4629,7 +4947,7 @@ func (x *NodePlace) String() string {
 func (*NodePlace) ProtoMessage() {}
 
 func (x *NodePlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[50]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4642,7 +4960,7 @@ func (x *NodePlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodePlace.ProtoReflect.Descriptor instead.
 func (*NodePlace) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{50}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *NodePlace) GetClusterId() []byte {
@@ -4708,7 +5026,7 @@ type DrainRequest struct {
 
 func (x *DrainRequest) Reset() {
 	*x = DrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +5038,7 @@ func (x *DrainRequest) String() string {
 func (*DrainRequest) ProtoMessage() {}
 
 func (x *DrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[51]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +5051,7 @@ func (x *DrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainRequest.ProtoReflect.Descriptor instead.
 func (*DrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{51}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DrainRequest) GetForMs() uint64 {
@@ -4767,7 +5085,7 @@ type DrainMemberRequest struct {
 
 func (x *DrainMemberRequest) Reset() {
 	*x = DrainMemberRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4779,7 +5097,7 @@ func (x *DrainMemberRequest) String() string {
 func (*DrainMemberRequest) ProtoMessage() {}
 
 func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[52]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4792,7 +5110,7 @@ func (x *DrainMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainMemberRequest.ProtoReflect.Descriptor instead.
 func (*DrainMemberRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{52}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DrainMemberRequest) GetNodeId() uint64 {
@@ -4819,7 +5137,7 @@ type DrainResponse struct {
 
 func (x *DrainResponse) Reset() {
 	*x = DrainResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4831,7 +5149,7 @@ func (x *DrainResponse) String() string {
 func (*DrainResponse) ProtoMessage() {}
 
 func (x *DrainResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[53]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4844,7 +5162,7 @@ func (x *DrainResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainResponse.ProtoReflect.Descriptor instead.
 func (*DrainResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{53}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DrainResponse) GetUntilMs() uint64 {
@@ -4869,7 +5187,7 @@ type RecordDrainRequest struct {
 
 func (x *RecordDrainRequest) Reset() {
 	*x = RecordDrainRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4881,7 +5199,7 @@ func (x *RecordDrainRequest) String() string {
 func (*RecordDrainRequest) ProtoMessage() {}
 
 func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[54]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4894,7 +5212,7 @@ func (x *RecordDrainRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordDrainRequest.ProtoReflect.Descriptor instead.
 func (*RecordDrainRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{54}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *RecordDrainRequest) GetNodeId() uint64 {
@@ -4935,7 +5253,7 @@ type ReserveNodeIdRequest struct {
 
 func (x *ReserveNodeIdRequest) Reset() {
 	*x = ReserveNodeIdRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4947,7 +5265,7 @@ func (x *ReserveNodeIdRequest) String() string {
 func (*ReserveNodeIdRequest) ProtoMessage() {}
 
 func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[55]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4960,7 +5278,7 @@ func (x *ReserveNodeIdRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdRequest.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{55}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReserveNodeIdRequest) GetAtLeast() uint64 {
@@ -4979,7 +5297,7 @@ type ReserveNodeIdResponse struct {
 
 func (x *ReserveNodeIdResponse) Reset() {
 	*x = ReserveNodeIdResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4991,7 +5309,7 @@ func (x *ReserveNodeIdResponse) String() string {
 func (*ReserveNodeIdResponse) ProtoMessage() {}
 
 func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[56]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5004,7 +5322,7 @@ func (x *ReserveNodeIdResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReserveNodeIdResponse.ProtoReflect.Descriptor instead.
 func (*ReserveNodeIdResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{56}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReserveNodeIdResponse) GetNodeId() uint64 {
@@ -5024,7 +5342,7 @@ type PreferLeadersRequest struct {
 
 func (x *PreferLeadersRequest) Reset() {
 	*x = PreferLeadersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5036,7 +5354,7 @@ func (x *PreferLeadersRequest) String() string {
 func (*PreferLeadersRequest) ProtoMessage() {}
 
 func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[57]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5049,7 +5367,7 @@ func (x *PreferLeadersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PreferLeadersRequest.ProtoReflect.Descriptor instead.
 func (*PreferLeadersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{57}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *PreferLeadersRequest) GetZones() []string {
@@ -5074,7 +5392,7 @@ type AddLearnerRequest struct {
 
 func (x *AddLearnerRequest) Reset() {
 	*x = AddLearnerRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5086,7 +5404,7 @@ func (x *AddLearnerRequest) String() string {
 func (*AddLearnerRequest) ProtoMessage() {}
 
 func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[58]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5099,7 +5417,7 @@ func (x *AddLearnerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddLearnerRequest.ProtoReflect.Descriptor instead.
 func (*AddLearnerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{58}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *AddLearnerRequest) GetGroup() uint32 {
@@ -5145,7 +5463,7 @@ type ChangeMembersRequest struct {
 
 func (x *ChangeMembersRequest) Reset() {
 	*x = ChangeMembersRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5157,7 +5475,7 @@ func (x *ChangeMembersRequest) String() string {
 func (*ChangeMembersRequest) ProtoMessage() {}
 
 func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[59]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5170,7 +5488,7 @@ func (x *ChangeMembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembersRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{59}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *ChangeMembersRequest) GetGroup() uint32 {
@@ -5216,7 +5534,7 @@ type SetMemberGoalsRequest struct {
 
 func (x *SetMemberGoalsRequest) Reset() {
 	*x = SetMemberGoalsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5228,7 +5546,7 @@ func (x *SetMemberGoalsRequest) String() string {
 func (*SetMemberGoalsRequest) ProtoMessage() {}
 
 func (x *SetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[60]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5241,7 +5559,7 @@ func (x *SetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetMemberGoalsRequest.ProtoReflect.Descriptor instead.
 func (*SetMemberGoalsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{60}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *SetMemberGoalsRequest) GetAdd() *NewMember {
@@ -5281,7 +5599,7 @@ type NewMember struct {
 
 func (x *NewMember) Reset() {
 	*x = NewMember{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5293,7 +5611,7 @@ func (x *NewMember) String() string {
 func (*NewMember) ProtoMessage() {}
 
 func (x *NewMember) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[61]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5306,7 +5624,7 @@ func (x *NewMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewMember.ProtoReflect.Descriptor instead.
 func (*NewMember) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{61}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *NewMember) GetNodeId() uint64 {
@@ -5352,7 +5670,7 @@ type GetMemberGoalsRequest struct {
 
 func (x *GetMemberGoalsRequest) Reset() {
 	*x = GetMemberGoalsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5364,7 +5682,7 @@ func (x *GetMemberGoalsRequest) String() string {
 func (*GetMemberGoalsRequest) ProtoMessage() {}
 
 func (x *GetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[62]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5377,7 +5695,7 @@ func (x *GetMemberGoalsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMemberGoalsRequest.ProtoReflect.Descriptor instead.
 func (*GetMemberGoalsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{62}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
 }
 
 type GetMemberGoalsResponse struct {
@@ -5394,7 +5712,7 @@ type GetMemberGoalsResponse struct {
 
 func (x *GetMemberGoalsResponse) Reset() {
 	*x = GetMemberGoalsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5406,7 +5724,7 @@ func (x *GetMemberGoalsResponse) String() string {
 func (*GetMemberGoalsResponse) ProtoMessage() {}
 
 func (x *GetMemberGoalsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[63]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5419,7 +5737,7 @@ func (x *GetMemberGoalsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMemberGoalsResponse.ProtoReflect.Descriptor instead.
 func (*GetMemberGoalsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{63}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *GetMemberGoalsResponse) GetGoals() []*MemberGoal {
@@ -5457,7 +5775,7 @@ type MemberGoal struct {
 
 func (x *MemberGoal) Reset() {
 	*x = MemberGoal{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5469,7 +5787,7 @@ func (x *MemberGoal) String() string {
 func (*MemberGoal) ProtoMessage() {}
 
 func (x *MemberGoal) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[64]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5482,7 +5800,7 @@ func (x *MemberGoal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberGoal.ProtoReflect.Descriptor instead.
 func (*MemberGoal) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{64}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *MemberGoal) GetNodeId() uint64 {
@@ -5523,7 +5841,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5535,7 +5853,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[65]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5548,7 +5866,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{65}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *MembersResponse) GetMembers() *Members {
@@ -5570,7 +5888,7 @@ type AcceptTimeRequest struct {
 
 func (x *AcceptTimeRequest) Reset() {
 	*x = AcceptTimeRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5582,7 +5900,7 @@ func (x *AcceptTimeRequest) String() string {
 func (*AcceptTimeRequest) ProtoMessage() {}
 
 func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[66]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5595,7 +5913,7 @@ func (x *AcceptTimeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeRequest.ProtoReflect.Descriptor instead.
 func (*AcceptTimeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{66}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *AcceptTimeRequest) GetGroup() uint32 {
@@ -5626,7 +5944,7 @@ type AcceptTimeResponse struct {
 
 func (x *AcceptTimeResponse) Reset() {
 	*x = AcceptTimeResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5638,7 +5956,7 @@ func (x *AcceptTimeResponse) String() string {
 func (*AcceptTimeResponse) ProtoMessage() {}
 
 func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[67]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5651,7 +5969,7 @@ func (x *AcceptTimeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptTimeResponse.ProtoReflect.Descriptor instead.
 func (*AcceptTimeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{67}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *AcceptTimeResponse) GetAgreedMs() uint64 {
@@ -5694,7 +6012,7 @@ type GiveUpRecordsRequest struct {
 
 func (x *GiveUpRecordsRequest) Reset() {
 	*x = GiveUpRecordsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5706,7 +6024,7 @@ func (x *GiveUpRecordsRequest) String() string {
 func (*GiveUpRecordsRequest) ProtoMessage() {}
 
 func (x *GiveUpRecordsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[68]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5719,7 +6037,7 @@ func (x *GiveUpRecordsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpRecordsRequest.ProtoReflect.Descriptor instead.
 func (*GiveUpRecordsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{68}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *GiveUpRecordsRequest) GetLog() string {
@@ -5774,7 +6092,7 @@ type GiveUpRecordsResponse struct {
 
 func (x *GiveUpRecordsResponse) Reset() {
 	*x = GiveUpRecordsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5786,7 +6104,7 @@ func (x *GiveUpRecordsResponse) String() string {
 func (*GiveUpRecordsResponse) ProtoMessage() {}
 
 func (x *GiveUpRecordsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[69]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5799,7 +6117,7 @@ func (x *GiveUpRecordsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveUpRecordsResponse.ProtoReflect.Descriptor instead.
 func (*GiveUpRecordsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{69}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *GiveUpRecordsResponse) GetNextOffset() uint64 {
@@ -5818,7 +6136,7 @@ type RaiseLevelRequest struct {
 
 func (x *RaiseLevelRequest) Reset() {
 	*x = RaiseLevelRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5830,7 +6148,7 @@ func (x *RaiseLevelRequest) String() string {
 func (*RaiseLevelRequest) ProtoMessage() {}
 
 func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[70]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5843,7 +6161,7 @@ func (x *RaiseLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelRequest.ProtoReflect.Descriptor instead.
 func (*RaiseLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{70}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *RaiseLevelRequest) GetGroup() uint32 {
@@ -5863,7 +6181,7 @@ type RaiseLevelResponse struct {
 
 func (x *RaiseLevelResponse) Reset() {
 	*x = RaiseLevelResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5875,7 +6193,7 @@ func (x *RaiseLevelResponse) String() string {
 func (*RaiseLevelResponse) ProtoMessage() {}
 
 func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[71]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5888,7 +6206,7 @@ func (x *RaiseLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RaiseLevelResponse.ProtoReflect.Descriptor instead.
 func (*RaiseLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{71}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *RaiseLevelResponse) GetLevel() uint32 {
@@ -5909,7 +6227,7 @@ type ReplicaProgress struct {
 
 func (x *ReplicaProgress) Reset() {
 	*x = ReplicaProgress{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5921,7 +6239,7 @@ func (x *ReplicaProgress) String() string {
 func (*ReplicaProgress) ProtoMessage() {}
 
 func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[72]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5934,7 +6252,7 @@ func (x *ReplicaProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaProgress.ProtoReflect.Descriptor instead.
 func (*ReplicaProgress) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{72}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *ReplicaProgress) GetNodeId() uint64 {
@@ -5964,7 +6282,7 @@ type ScrubStatus struct {
 
 func (x *ScrubStatus) Reset() {
 	*x = ScrubStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5976,7 +6294,7 @@ func (x *ScrubStatus) String() string {
 func (*ScrubStatus) ProtoMessage() {}
 
 func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[73]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5989,7 +6307,7 @@ func (x *ScrubStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScrubStatus.ProtoReflect.Descriptor instead.
 func (*ScrubStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{73}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ScrubStatus) GetLastPassMs() uint64 {
@@ -6023,7 +6341,7 @@ type DamageReport struct {
 
 func (x *DamageReport) Reset() {
 	*x = DamageReport{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6035,7 +6353,7 @@ func (x *DamageReport) String() string {
 func (*DamageReport) ProtoMessage() {}
 
 func (x *DamageReport) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[74]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6048,7 +6366,7 @@ func (x *DamageReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DamageReport.ProtoReflect.Descriptor instead.
 func (*DamageReport) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{74}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *DamageReport) GetFoundMs() uint64 {
@@ -6106,7 +6424,7 @@ type DiskStatus struct {
 
 func (x *DiskStatus) Reset() {
 	*x = DiskStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6118,7 +6436,7 @@ func (x *DiskStatus) String() string {
 func (*DiskStatus) ProtoMessage() {}
 
 func (x *DiskStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[75]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6131,7 +6449,7 @@ func (x *DiskStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiskStatus.ProtoReflect.Descriptor instead.
 func (*DiskStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{75}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *DiskStatus) GetDataDir() string {
@@ -6194,7 +6512,7 @@ type TransferLeaderRequest struct {
 
 func (x *TransferLeaderRequest) Reset() {
 	*x = TransferLeaderRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6206,7 +6524,7 @@ func (x *TransferLeaderRequest) String() string {
 func (*TransferLeaderRequest) ProtoMessage() {}
 
 func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[76]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6219,7 +6537,7 @@ func (x *TransferLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{76}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TransferLeaderRequest) GetGroup() uint32 {
@@ -6246,7 +6564,7 @@ type TransferLeaderResponse struct {
 
 func (x *TransferLeaderResponse) Reset() {
 	*x = TransferLeaderResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6258,7 +6576,7 @@ func (x *TransferLeaderResponse) String() string {
 func (*TransferLeaderResponse) ProtoMessage() {}
 
 func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[77]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6271,7 +6589,7 @@ func (x *TransferLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeaderResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{77}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TransferLeaderResponse) GetLeader() *quoratev1.LeaderHint {
@@ -6290,7 +6608,7 @@ type TriggerSnapshotRequest struct {
 
 func (x *TriggerSnapshotRequest) Reset() {
 	*x = TriggerSnapshotRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6620,7 @@ func (x *TriggerSnapshotRequest) String() string {
 func (*TriggerSnapshotRequest) ProtoMessage() {}
 
 func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[78]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6633,7 @@ func (x *TriggerSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{78}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TriggerSnapshotRequest) GetGroup() uint32 {
@@ -6335,7 +6653,7 @@ type TriggerSnapshotResponse struct {
 
 func (x *TriggerSnapshotResponse) Reset() {
 	*x = TriggerSnapshotResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6347,7 +6665,7 @@ func (x *TriggerSnapshotResponse) String() string {
 func (*TriggerSnapshotResponse) ProtoMessage() {}
 
 func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[79]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6360,7 +6678,7 @@ func (x *TriggerSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TriggerSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*TriggerSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{79}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *TriggerSnapshotResponse) GetSnapshotIndex() uint64 {
@@ -6379,7 +6697,7 @@ type MarkDigestRequest struct {
 
 func (x *MarkDigestRequest) Reset() {
 	*x = MarkDigestRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6391,7 +6709,7 @@ func (x *MarkDigestRequest) String() string {
 func (*MarkDigestRequest) ProtoMessage() {}
 
 func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[80]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6404,7 +6722,7 @@ func (x *MarkDigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestRequest.ProtoReflect.Descriptor instead.
 func (*MarkDigestRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{80}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *MarkDigestRequest) GetGroup() uint32 {
@@ -6425,7 +6743,7 @@ type MarkDigestResponse struct {
 
 func (x *MarkDigestResponse) Reset() {
 	*x = MarkDigestResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6437,7 +6755,7 @@ func (x *MarkDigestResponse) String() string {
 func (*MarkDigestResponse) ProtoMessage() {}
 
 func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[81]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6450,7 +6768,7 @@ func (x *MarkDigestResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MarkDigestResponse.ProtoReflect.Descriptor instead.
 func (*MarkDigestResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{81}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *MarkDigestResponse) GetLogIndex() uint64 {
@@ -6478,7 +6796,7 @@ type DigestAtRequest struct {
 
 func (x *DigestAtRequest) Reset() {
 	*x = DigestAtRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6490,7 +6808,7 @@ func (x *DigestAtRequest) String() string {
 func (*DigestAtRequest) ProtoMessage() {}
 
 func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[82]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6503,7 +6821,7 @@ func (x *DigestAtRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtRequest.ProtoReflect.Descriptor instead.
 func (*DigestAtRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{82}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *DigestAtRequest) GetGroup() uint32 {
@@ -6536,7 +6854,7 @@ type DigestAtResponse struct {
 
 func (x *DigestAtResponse) Reset() {
 	*x = DigestAtResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6548,7 +6866,7 @@ func (x *DigestAtResponse) String() string {
 func (*DigestAtResponse) ProtoMessage() {}
 
 func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[83]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6561,7 +6879,7 @@ func (x *DigestAtResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestAtResponse.ProtoReflect.Descriptor instead.
 func (*DigestAtResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{83}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *DigestAtResponse) GetNodeId() uint64 {
@@ -6605,7 +6923,7 @@ type LogDigest struct {
 
 func (x *LogDigest) Reset() {
 	*x = LogDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6617,7 +6935,7 @@ func (x *LogDigest) String() string {
 func (*LogDigest) ProtoMessage() {}
 
 func (x *LogDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[84]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6630,7 +6948,7 @@ func (x *LogDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LogDigest.ProtoReflect.Descriptor instead.
 func (*LogDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{84}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *LogDigest) GetName() string {
@@ -6682,7 +7000,7 @@ type BatchDigestsRequest struct {
 
 func (x *BatchDigestsRequest) Reset() {
 	*x = BatchDigestsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6694,7 +7012,7 @@ func (x *BatchDigestsRequest) String() string {
 func (*BatchDigestsRequest) ProtoMessage() {}
 
 func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[85]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6707,7 +7025,7 @@ func (x *BatchDigestsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsRequest.ProtoReflect.Descriptor instead.
 func (*BatchDigestsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{85}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *BatchDigestsRequest) GetGroup() uint32 {
@@ -6754,7 +7072,7 @@ type BatchDigestsResponse struct {
 
 func (x *BatchDigestsResponse) Reset() {
 	*x = BatchDigestsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6766,7 +7084,7 @@ func (x *BatchDigestsResponse) String() string {
 func (*BatchDigestsResponse) ProtoMessage() {}
 
 func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[86]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6779,7 +7097,7 @@ func (x *BatchDigestsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigestsResponse.ProtoReflect.Descriptor instead.
 func (*BatchDigestsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{86}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *BatchDigestsResponse) GetBatches() []*BatchDigest {
@@ -6805,7 +7123,7 @@ type BatchDigest struct {
 
 func (x *BatchDigest) Reset() {
 	*x = BatchDigest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6817,7 +7135,7 @@ func (x *BatchDigest) String() string {
 func (*BatchDigest) ProtoMessage() {}
 
 func (x *BatchDigest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[87]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6830,7 +7148,7 @@ func (x *BatchDigest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchDigest.ProtoReflect.Descriptor instead.
 func (*BatchDigest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{87}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *BatchDigest) GetFirstOffset() uint64 {
@@ -6880,7 +7198,7 @@ type PlanSplitsRequest struct {
 
 func (x *PlanSplitsRequest) Reset() {
 	*x = PlanSplitsRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6892,7 +7210,7 @@ func (x *PlanSplitsRequest) String() string {
 func (*PlanSplitsRequest) ProtoMessage() {}
 
 func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[88]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6905,7 +7223,7 @@ func (x *PlanSplitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsRequest.ProtoReflect.Descriptor instead.
 func (*PlanSplitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{88}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *PlanSplitsRequest) GetGroups() uint32 {
@@ -6936,7 +7254,7 @@ type PlanSplitsResponse struct {
 
 func (x *PlanSplitsResponse) Reset() {
 	*x = PlanSplitsResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6948,7 +7266,7 @@ func (x *PlanSplitsResponse) String() string {
 func (*PlanSplitsResponse) ProtoMessage() {}
 
 func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[89]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6961,7 +7279,7 @@ func (x *PlanSplitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlanSplitsResponse.ProtoReflect.Descriptor instead.
 func (*PlanSplitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{89}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *PlanSplitsResponse) GetGroups() uint32 {
@@ -7001,7 +7319,7 @@ type PlannedSplit struct {
 
 func (x *PlannedSplit) Reset() {
 	*x = PlannedSplit{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7013,7 +7331,7 @@ func (x *PlannedSplit) String() string {
 func (*PlannedSplit) ProtoMessage() {}
 
 func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[90]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7026,7 +7344,7 @@ func (x *PlannedSplit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedSplit.ProtoReflect.Descriptor instead.
 func (*PlannedSplit) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{90}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PlannedSplit) GetGroup() uint32 {
@@ -7091,7 +7409,7 @@ type SplitGroupRequest struct {
 
 func (x *SplitGroupRequest) Reset() {
 	*x = SplitGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7103,7 +7421,7 @@ func (x *SplitGroupRequest) String() string {
 func (*SplitGroupRequest) ProtoMessage() {}
 
 func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[91]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7116,7 +7434,7 @@ func (x *SplitGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupRequest.ProtoReflect.Descriptor instead.
 func (*SplitGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{91}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *SplitGroupRequest) GetNewGroup() uint32 {
@@ -7141,7 +7459,7 @@ type SplitGroupResponse struct {
 
 func (x *SplitGroupResponse) Reset() {
 	*x = SplitGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7153,7 +7471,7 @@ func (x *SplitGroupResponse) String() string {
 func (*SplitGroupResponse) ProtoMessage() {}
 
 func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[92]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7166,7 +7484,7 @@ func (x *SplitGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SplitGroupResponse.ProtoReflect.Descriptor instead.
 func (*SplitGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{92}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
 }
 
 // Which nodes hold each group. Group 0 stores this message, so a new field needs a format level.
@@ -7192,7 +7510,7 @@ type PlacementMap struct {
 
 func (x *PlacementMap) Reset() {
 	*x = PlacementMap{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7204,7 +7522,7 @@ func (x *PlacementMap) String() string {
 func (*PlacementMap) ProtoMessage() {}
 
 func (x *PlacementMap) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[93]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7217,7 +7535,7 @@ func (x *PlacementMap) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacementMap.ProtoReflect.Descriptor instead.
 func (*PlacementMap) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{93}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *PlacementMap) GetRevision() uint64 {
@@ -7281,7 +7599,7 @@ type PlacedNode struct {
 
 func (x *PlacedNode) Reset() {
 	*x = PlacedNode{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7293,7 +7611,7 @@ func (x *PlacedNode) String() string {
 func (*PlacedNode) ProtoMessage() {}
 
 func (x *PlacedNode) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[94]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7306,7 +7624,7 @@ func (x *PlacedNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedNode.ProtoReflect.Descriptor instead.
 func (*PlacedNode) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{94}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *PlacedNode) GetNodeId() uint64 {
@@ -7342,7 +7660,7 @@ type PlacedGroup struct {
 
 func (x *PlacedGroup) Reset() {
 	*x = PlacedGroup{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7354,7 +7672,7 @@ func (x *PlacedGroup) String() string {
 func (*PlacedGroup) ProtoMessage() {}
 
 func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[95]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7367,7 +7685,7 @@ func (x *PlacedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedGroup.ProtoReflect.Descriptor instead.
 func (*PlacedGroup) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{95}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *PlacedGroup) GetGroup() uint32 {
@@ -7403,7 +7721,7 @@ type PlacedReplica struct {
 
 func (x *PlacedReplica) Reset() {
 	*x = PlacedReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7415,7 +7733,7 @@ func (x *PlacedReplica) String() string {
 func (*PlacedReplica) ProtoMessage() {}
 
 func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[96]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7428,7 +7746,7 @@ func (x *PlacedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlacedReplica.ProtoReflect.Descriptor instead.
 func (*PlacedReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{96}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *PlacedReplica) GetNodeId() uint64 {
@@ -7469,7 +7787,7 @@ type Move struct {
 
 func (x *Move) Reset() {
 	*x = Move{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7481,7 +7799,7 @@ func (x *Move) String() string {
 func (*Move) ProtoMessage() {}
 
 func (x *Move) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[97]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7494,7 +7812,7 @@ func (x *Move) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Move.ProtoReflect.Descriptor instead.
 func (*Move) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{97}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *Move) GetFrom() uint64 {
@@ -7540,7 +7858,7 @@ type GetPlacementRequest struct {
 
 func (x *GetPlacementRequest) Reset() {
 	*x = GetPlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7552,7 +7870,7 @@ func (x *GetPlacementRequest) String() string {
 func (*GetPlacementRequest) ProtoMessage() {}
 
 func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[98]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7565,7 +7883,7 @@ func (x *GetPlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementRequest.ProtoReflect.Descriptor instead.
 func (*GetPlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{98}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
 }
 
 type GetPlacementResponse struct {
@@ -7587,7 +7905,7 @@ type GetPlacementResponse struct {
 
 func (x *GetPlacementResponse) Reset() {
 	*x = GetPlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7599,7 +7917,7 @@ func (x *GetPlacementResponse) String() string {
 func (*GetPlacementResponse) ProtoMessage() {}
 
 func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[99]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7612,7 +7930,7 @@ func (x *GetPlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPlacementResponse.ProtoReflect.Descriptor instead.
 func (*GetPlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{99}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *GetPlacementResponse) GetMap() *PlacementMap {
@@ -7669,7 +7987,7 @@ type AbandonedMove struct {
 
 func (x *AbandonedMove) Reset() {
 	*x = AbandonedMove{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7681,7 +7999,7 @@ func (x *AbandonedMove) String() string {
 func (*AbandonedMove) ProtoMessage() {}
 
 func (x *AbandonedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[100]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7694,7 +8012,7 @@ func (x *AbandonedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonedMove.ProtoReflect.Descriptor instead.
 func (*AbandonedMove) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{100}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AbandonedMove) GetGroup() uint32 {
@@ -7732,7 +8050,7 @@ type NodeLoad struct {
 
 func (x *NodeLoad) Reset() {
 	*x = NodeLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7744,7 +8062,7 @@ func (x *NodeLoad) String() string {
 func (*NodeLoad) ProtoMessage() {}
 
 func (x *NodeLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[101]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7757,7 +8075,7 @@ func (x *NodeLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeLoad.ProtoReflect.Descriptor instead.
 func (*NodeLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{101}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *NodeLoad) GetNodeId() uint64 {
@@ -7809,7 +8127,7 @@ type GroupLoad struct {
 
 func (x *GroupLoad) Reset() {
 	*x = GroupLoad{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7821,7 +8139,7 @@ func (x *GroupLoad) String() string {
 func (*GroupLoad) ProtoMessage() {}
 
 func (x *GroupLoad) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[102]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7834,7 +8152,7 @@ func (x *GroupLoad) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupLoad.ProtoReflect.Descriptor instead.
 func (*GroupLoad) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{102}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *GroupLoad) GetGroup() uint32 {
@@ -7881,7 +8199,7 @@ type MoveStatus struct {
 
 func (x *MoveStatus) Reset() {
 	*x = MoveStatus{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7893,7 +8211,7 @@ func (x *MoveStatus) String() string {
 func (*MoveStatus) ProtoMessage() {}
 
 func (x *MoveStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[103]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7906,7 +8224,7 @@ func (x *MoveStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveStatus.ProtoReflect.Descriptor instead.
 func (*MoveStatus) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{103}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *MoveStatus) GetGroup() uint32 {
@@ -7967,7 +8285,7 @@ type ChangePlacementRequest struct {
 
 func (x *ChangePlacementRequest) Reset() {
 	*x = ChangePlacementRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7979,7 +8297,7 @@ func (x *ChangePlacementRequest) String() string {
 func (*ChangePlacementRequest) ProtoMessage() {}
 
 func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[104]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7992,7 +8310,7 @@ func (x *ChangePlacementRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementRequest.ProtoReflect.Descriptor instead.
 func (*ChangePlacementRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{104}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ChangePlacementRequest) GetChange() isChangePlacementRequest_Change {
@@ -8095,7 +8413,7 @@ type MoveReplica struct {
 
 func (x *MoveReplica) Reset() {
 	*x = MoveReplica{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8107,7 +8425,7 @@ func (x *MoveReplica) String() string {
 func (*MoveReplica) ProtoMessage() {}
 
 func (x *MoveReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[105]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8120,7 +8438,7 @@ func (x *MoveReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MoveReplica.ProtoReflect.Descriptor instead.
 func (*MoveReplica) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{105}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *MoveReplica) GetGroup() uint32 {
@@ -8155,7 +8473,7 @@ type SetDuty struct {
 
 func (x *SetDuty) Reset() {
 	*x = SetDuty{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8167,7 +8485,7 @@ func (x *SetDuty) String() string {
 func (*SetDuty) ProtoMessage() {}
 
 func (x *SetDuty) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[106]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8180,7 +8498,7 @@ func (x *SetDuty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetDuty.ProtoReflect.Descriptor instead.
 func (*SetDuty) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{106}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SetDuty) GetNodeId() uint64 {
@@ -8206,7 +8524,7 @@ type ChangePlacementResponse struct {
 
 func (x *ChangePlacementResponse) Reset() {
 	*x = ChangePlacementResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8218,7 +8536,7 @@ func (x *ChangePlacementResponse) String() string {
 func (*ChangePlacementResponse) ProtoMessage() {}
 
 func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[107]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8231,7 +8549,7 @@ func (x *ChangePlacementResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePlacementResponse.ProtoReflect.Descriptor instead.
 func (*ChangePlacementResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{107}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ChangePlacementResponse) GetMap() *PlacementMap {
@@ -8252,7 +8570,7 @@ type RestoreGroupRequest struct {
 
 func (x *RestoreGroupRequest) Reset() {
 	*x = RestoreGroupRequest{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8264,7 +8582,7 @@ func (x *RestoreGroupRequest) String() string {
 func (*RestoreGroupRequest) ProtoMessage() {}
 
 func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[108]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8277,7 +8595,7 @@ func (x *RestoreGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupRequest.ProtoReflect.Descriptor instead.
 func (*RestoreGroupRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{108}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RestoreGroupRequest) GetGroup() uint32 {
@@ -8306,7 +8624,7 @@ type RestoreDecision struct {
 
 func (x *RestoreDecision) Reset() {
 	*x = RestoreDecision{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8318,7 +8636,7 @@ func (x *RestoreDecision) String() string {
 func (*RestoreDecision) ProtoMessage() {}
 
 func (x *RestoreDecision) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[109]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8331,7 +8649,7 @@ func (x *RestoreDecision) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreDecision.ProtoReflect.Descriptor instead.
 func (*RestoreDecision) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{109}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RestoreDecision) GetPreviousGeneration() uint64 {
@@ -8366,7 +8684,7 @@ type RestoreGroupResponse struct {
 
 func (x *RestoreGroupResponse) Reset() {
 	*x = RestoreGroupResponse{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8378,7 +8696,7 @@ func (x *RestoreGroupResponse) String() string {
 func (*RestoreGroupResponse) ProtoMessage() {}
 
 func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[110]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8391,7 +8709,7 @@ func (x *RestoreGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreGroupResponse.ProtoReflect.Descriptor instead.
 func (*RestoreGroupResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{110}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RestoreGroupResponse) GetHasMajority() bool {
@@ -8446,7 +8764,7 @@ type Survivor struct {
 
 func (x *Survivor) Reset() {
 	*x = Survivor{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[111]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8458,7 +8776,7 @@ func (x *Survivor) String() string {
 func (*Survivor) ProtoMessage() {}
 
 func (x *Survivor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[111]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8471,7 +8789,7 @@ func (x *Survivor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Survivor.ProtoReflect.Descriptor instead.
 func (*Survivor) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{111}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Survivor) GetNodeId() uint64 {
@@ -8534,7 +8852,7 @@ type GroupRestore struct {
 
 func (x *GroupRestore) Reset() {
 	*x = GroupRestore{}
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[112]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8546,7 +8864,7 @@ func (x *GroupRestore) String() string {
 func (*GroupRestore) ProtoMessage() {}
 
 func (x *GroupRestore) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_admin_v1_admin_proto_msgTypes[112]
+	mi := &file_quorate_admin_v1_admin_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8559,7 +8877,7 @@ func (x *GroupRestore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRestore.ProtoReflect.Descriptor instead.
 func (*GroupRestore) Descriptor() ([]byte, []int) {
-	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{112}
+	return file_quorate_admin_v1_admin_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *GroupRestore) GetGroup() uint32 {
@@ -8685,7 +9003,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.quorate.admin.v1.RuleR\x04rule\"\x0f\n" +
-	"\rWhoAmIRequest\"\xe6\x03\n" +
+	"\rWhoAmIRequest\"\xa5\x04\n" +
 	"\x0eWhoAmIResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
@@ -8699,7 +9017,9 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05login\x18\t \x01(\v2\x17.quorate.admin.v1.LoginR\x05login\x12\x18\n" +
 	"\asubject\x18\n" +
 	" \x01(\tR\asubject\x12\x16\n" +
-	"\x06voters\x18\v \x01(\rR\x06votersB\x10\n" +
+	"\x06voters\x18\v \x01(\rR\x06voters\x12=\n" +
+	"\vended_links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\n" +
+	"endedLinksB\x10\n" +
 	"\x0e_expires_in_ms\"\xd6\x01\n" +
 	"\fCallerQuotas\x12'\n" +
 	"\rappends_per_s\x18\x01 \x01(\x04H\x00R\vappendsPerS\x88\x01\x01\x12#\n" +
@@ -8714,7 +9034,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\bpatterns\x18\x01 \x03(\tR\bpatterns\";\n" +
 	"\vCallerRules\x12,\n" +
 	"\x05rules\x18\x01 \x03(\v2\x16.quorate.admin.v1.RuleR\x05rules\"\x0f\n" +
-	"\rStatusRequest\"\xd4\b\n" +
+	"\rStatusRequest\"\x94\t\n" +
 	"\x0eStatusResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -8742,9 +9062,22 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\tplacement\x18\x15 \x01(\v2\x1e.quorate.admin.v1.PlacementMapR\tplacement\x123\n" +
 	"\x05scrub\x18\x19 \x01(\v2\x1d.quorate.admin.v1.ScrubStatusR\x05scrub\x12;\n" +
 	"\bservices\x18\x1a \x03(\v2\x1f.quorate.admin.v1.ServiceStatusR\bservices\x12)\n" +
-	"\x0eagreed_time_ms\x18\x1b \x01(\x04H\x01R\fagreedTimeMs\x88\x01\x01B\x16\n" +
+	"\x0eagreed_time_ms\x18\x1b \x01(\x04H\x01R\fagreedTimeMs\x88\x01\x01\x12>\n" +
+	"\vprotections\x18\x1c \x03(\v2\x1c.quorate.admin.v1.ProtectionR\vprotectionsB\x16\n" +
 	"\x14_certificate_ends_msB\x11\n" +
-	"\x0f_agreed_time_ms\"\xff\x01\n" +
+	"\x0f_agreed_time_ms\"\xac\x01\n" +
+	"\n" +
+	"Protection\x121\n" +
+	"\x04kind\x18\x01 \x01(\x0e2\x1d.quorate.admin.v1.ServiceKindR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1a\n" +
+	"\blocation\x18\x03 \x01(\tR\blocation\x12;\n" +
+	"\n" +
+	"shortfalls\x18\x04 \x03(\v2\x1b.quorate.admin.v1.ShortfallR\n" +
+	"shortfalls\"Q\n" +
+	"\tShortfall\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x18\n" +
+	"\aproblem\x18\x02 \x01(\tR\aproblem\x12\x16\n" +
+	"\x06action\x18\x03 \x01(\tR\x06action\"\xbc\x02\n" +
 	"\rServiceReport\x12\x1a\n" +
 	"\binstance\x18\x01 \x01(\x06R\binstance\x121\n" +
 	"\x04kind\x18\x02 \x01(\x0e2\x1d.quorate.admin.v1.ServiceKindR\x04kind\x12\x12\n" +
@@ -8753,7 +9086,10 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\aversion\x18\x05 \x01(\tR\aversion\x12\x1b\n" +
 	"\tuptime_ms\x18\x06 \x01(\x04R\buptimeMs\x12&\n" +
 	"\x0fsilent_after_ms\x18\a \x01(\x04R\rsilentAfterMs\x12\x18\n" +
-	"\astopped\x18\b \x01(\bR\astopped\"O\n" +
+	"\astopped\x18\b \x01(\bR\astopped\x12;\n" +
+	"\n" +
+	"shortfalls\x18\t \x03(\v2\x1b.quorate.admin.v1.ShortfallR\n" +
+	"shortfalls\"O\n" +
 	"\x14ReportServiceRequest\x127\n" +
 	"\x06report\x18\x01 \x01(\v2\x1f.quorate.admin.v1.ServiceReportR\x06report\"8\n" +
 	"\x15ReportServiceResponse\x12\x1f\n" +
@@ -8763,7 +9099,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x06report\x18\x01 \x01(\v2\x1f.quorate.admin.v1.ServiceReportR\x06report\x12\x1c\n" +
 	"\tprincipal\x18\x02 \x01(\tR\tprincipal\x12 \n" +
 	"\fheard_ago_ms\x18\x03 \x01(\x04R\n" +
-	"heardAgoMs\"\xd8\x06\n" +
+	"heardAgoMs\"\xf7\a\n" +
 	"\n" +
 	"LinkStatus\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x0e\n" +
@@ -8792,10 +9128,17 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"awaitsCopy\x12\x1d\n" +
 	"\n" +
 	"keeps_ages\x18  \x01(\bR\tkeepsAges\x12)\n" +
-	"\x10refused_patterns\x18! \x03(\tR\x0frefusedPatternsB\t\n" +
+	"\x10refused_patterns\x18! \x03(\tR\x0frefusedPatterns\x12K\n" +
+	"\x10replaced_cursors\x18\" \x03(\v2 .quorate.admin.v1.ReplacedCursorR\x0freplacedCursors\x126\n" +
+	"\x15suspended_max_loss_ms\x18( \x01(\x04H\x03R\x12suspendedMaxLossMs\x88\x01\x01B\t\n" +
 	"\a_age_msB\x11\n" +
 	"\x0f_unconfirmed_msB\x11\n" +
-	"\x0f_skipped_ago_ms\"\xa8\x01\n" +
+	"\x0f_skipped_ago_msB\x18\n" +
+	"\x16_suspended_max_loss_ms\"R\n" +
+	"\x0eReplacedCursor\x12\x10\n" +
+	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
+	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12\x16\n" +
+	"\x06offset\x18\x03 \x01(\x04R\x06offset\"\xa8\x01\n" +
 	"\vLinkContact\x12\x1b\n" +
 	"\tsilent_ms\x18\x01 \x01(\x04R\bsilentMs\x12\x19\n" +
 	"\bnone_yet\x18\x02 \x01(\bR\anoneYet\x12&\n" +
@@ -8941,12 +9284,16 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x0eclient_address\x18\x03 \x01(\tR\rclientAddress\x12\x14\n" +
 	"\x05voter\x18\x04 \x01(\bR\x05voter\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x12\n" +
-	"\x04zone\x18\x06 \x01(\tR\x04zone\"\xa0\x01\n" +
+	"\x04zone\x18\x06 \x01(\tR\x04zone\"\xe2\x01\n" +
 	"\vJoinRequest\x12\x16\n" +
 	"\x06secret\x18\x01 \x01(\fR\x06secret\x12/\n" +
 	"\x13certificate_request\x18\x02 \x01(\tR\x12certificateRequest\x12!\n" +
 	"\fpeer_address\x18\x03 \x01(\tR\vpeerAddress\x12%\n" +
-	"\x0eclient_address\x18\x04 \x01(\tR\rclientAddress\"\x90\x02\n" +
+	"\x0eclient_address\x18\x04 \x01(\tR\rclientAddress\x12@\n" +
+	"\bservices\x18\x05 \x03(\v2$.quorate.admin.v1.ServiceCertificateR\bservices\"D\n" +
+	"\x12ServiceCertificate\x12\x1c\n" +
+	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x10\n" +
+	"\x03pem\x18\x02 \x01(\tR\x03pem\"\xd2\x02\n" +
 	"\fJoinResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\fR\tclusterId\x12\x17\n" +
@@ -8956,7 +9303,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x06groups\x18\x05 \x01(\rR\x06groups\x12.\n" +
 	"\x05nodes\x18\x06 \x03(\v2\x18.quorate.admin.v1.MemberR\x05nodes\x12&\n" +
 	"\x0eadministrators\x18\a \x03(\tR\x0eadministrators\x12\x18\n" +
-	"\arevoked\x18\b \x01(\tR\arevoked\"\xae\x02\n" +
+	"\arevoked\x18\b \x01(\tR\arevoked\x12@\n" +
+	"\bservices\x18\t \x03(\v2$.quorate.admin.v1.ServiceCertificateR\bservices\"\xae\x02\n" +
 	"\x11JoinByNameRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x12!\n" +
@@ -9375,7 +9723,7 @@ func file_quorate_admin_v1_admin_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_admin_v1_admin_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 113)
+var file_quorate_admin_v1_admin_proto_msgTypes = make([]protoimpl.MessageInfo, 117)
 var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(ServiceKind)(0),                // 0: quorate.admin.v1.ServiceKind
 	(LinkNotice)(0),                 // 1: quorate.admin.v1.LinkNotice
@@ -9404,102 +9752,106 @@ var file_quorate_admin_v1_admin_proto_goTypes = []any{
 	(*CallerRules)(nil),             // 24: quorate.admin.v1.CallerRules
 	(*StatusRequest)(nil),           // 25: quorate.admin.v1.StatusRequest
 	(*StatusResponse)(nil),          // 26: quorate.admin.v1.StatusResponse
-	(*ServiceReport)(nil),           // 27: quorate.admin.v1.ServiceReport
-	(*ReportServiceRequest)(nil),    // 28: quorate.admin.v1.ReportServiceRequest
-	(*ReportServiceResponse)(nil),   // 29: quorate.admin.v1.ReportServiceResponse
-	(*ServiceStatus)(nil),           // 30: quorate.admin.v1.ServiceStatus
-	(*LinkStatus)(nil),              // 31: quorate.admin.v1.LinkStatus
-	(*LinkContact)(nil),             // 32: quorate.admin.v1.LinkContact
-	(*RunnerStatus)(nil),            // 33: quorate.admin.v1.RunnerStatus
-	(*Alarm)(nil),                   // 34: quorate.admin.v1.Alarm
-	(*RecentRequest)(nil),           // 35: quorate.admin.v1.RecentRequest
-	(*RecentResponse)(nil),          // 36: quorate.admin.v1.RecentResponse
-	(*TopicShare)(nil),              // 37: quorate.admin.v1.TopicShare
-	(*ConsumerShare)(nil),           // 38: quorate.admin.v1.ConsumerShare
-	(*KafkaGateway)(nil),            // 39: quorate.admin.v1.KafkaGateway
-	(*GroupCursors)(nil),            // 40: quorate.admin.v1.GroupCursors
-	(*LaggingCursor)(nil),           // 41: quorate.admin.v1.LaggingCursor
-	(*Series)(nil),                  // 42: quorate.admin.v1.Series
-	(*LeaderChange)(nil),            // 43: quorate.admin.v1.LeaderChange
-	(*LogActivity)(nil),             // 44: quorate.admin.v1.LogActivity
-	(*OpenPort)(nil),                // 45: quorate.admin.v1.OpenPort
-	(*ForwardStatus)(nil),           // 46: quorate.admin.v1.ForwardStatus
-	(*ReadCount)(nil),               // 47: quorate.admin.v1.ReadCount
-	(*GroupStatus)(nil),             // 48: quorate.admin.v1.GroupStatus
-	(*HeldBackBy)(nil),              // 49: quorate.admin.v1.HeldBackBy
-	(*Members)(nil),                 // 50: quorate.admin.v1.Members
-	(*Member)(nil),                  // 51: quorate.admin.v1.Member
-	(*JoinRequest)(nil),             // 52: quorate.admin.v1.JoinRequest
-	(*JoinResponse)(nil),            // 53: quorate.admin.v1.JoinResponse
-	(*JoinByNameRequest)(nil),       // 54: quorate.admin.v1.JoinByNameRequest
-	(*JoinByNameResponse)(nil),      // 55: quorate.admin.v1.JoinByNameResponse
-	(*WaitingNode)(nil),             // 56: quorate.admin.v1.WaitingNode
-	(*NodePlace)(nil),               // 57: quorate.admin.v1.NodePlace
-	(*DrainRequest)(nil),            // 58: quorate.admin.v1.DrainRequest
-	(*DrainMemberRequest)(nil),      // 59: quorate.admin.v1.DrainMemberRequest
-	(*DrainResponse)(nil),           // 60: quorate.admin.v1.DrainResponse
-	(*RecordDrainRequest)(nil),      // 61: quorate.admin.v1.RecordDrainRequest
-	(*ReserveNodeIdRequest)(nil),    // 62: quorate.admin.v1.ReserveNodeIdRequest
-	(*ReserveNodeIdResponse)(nil),   // 63: quorate.admin.v1.ReserveNodeIdResponse
-	(*PreferLeadersRequest)(nil),    // 64: quorate.admin.v1.PreferLeadersRequest
-	(*AddLearnerRequest)(nil),       // 65: quorate.admin.v1.AddLearnerRequest
-	(*ChangeMembersRequest)(nil),    // 66: quorate.admin.v1.ChangeMembersRequest
-	(*SetMemberGoalsRequest)(nil),   // 67: quorate.admin.v1.SetMemberGoalsRequest
-	(*NewMember)(nil),               // 68: quorate.admin.v1.NewMember
-	(*GetMemberGoalsRequest)(nil),   // 69: quorate.admin.v1.GetMemberGoalsRequest
-	(*GetMemberGoalsResponse)(nil),  // 70: quorate.admin.v1.GetMemberGoalsResponse
-	(*MemberGoal)(nil),              // 71: quorate.admin.v1.MemberGoal
-	(*MembersResponse)(nil),         // 72: quorate.admin.v1.MembersResponse
-	(*AcceptTimeRequest)(nil),       // 73: quorate.admin.v1.AcceptTimeRequest
-	(*AcceptTimeResponse)(nil),      // 74: quorate.admin.v1.AcceptTimeResponse
-	(*GiveUpRecordsRequest)(nil),    // 75: quorate.admin.v1.GiveUpRecordsRequest
-	(*GiveUpRecordsResponse)(nil),   // 76: quorate.admin.v1.GiveUpRecordsResponse
-	(*RaiseLevelRequest)(nil),       // 77: quorate.admin.v1.RaiseLevelRequest
-	(*RaiseLevelResponse)(nil),      // 78: quorate.admin.v1.RaiseLevelResponse
-	(*ReplicaProgress)(nil),         // 79: quorate.admin.v1.ReplicaProgress
-	(*ScrubStatus)(nil),             // 80: quorate.admin.v1.ScrubStatus
-	(*DamageReport)(nil),            // 81: quorate.admin.v1.DamageReport
-	(*DiskStatus)(nil),              // 82: quorate.admin.v1.DiskStatus
-	(*TransferLeaderRequest)(nil),   // 83: quorate.admin.v1.TransferLeaderRequest
-	(*TransferLeaderResponse)(nil),  // 84: quorate.admin.v1.TransferLeaderResponse
-	(*TriggerSnapshotRequest)(nil),  // 85: quorate.admin.v1.TriggerSnapshotRequest
-	(*TriggerSnapshotResponse)(nil), // 86: quorate.admin.v1.TriggerSnapshotResponse
-	(*MarkDigestRequest)(nil),       // 87: quorate.admin.v1.MarkDigestRequest
-	(*MarkDigestResponse)(nil),      // 88: quorate.admin.v1.MarkDigestResponse
-	(*DigestAtRequest)(nil),         // 89: quorate.admin.v1.DigestAtRequest
-	(*DigestAtResponse)(nil),        // 90: quorate.admin.v1.DigestAtResponse
-	(*LogDigest)(nil),               // 91: quorate.admin.v1.LogDigest
-	(*BatchDigestsRequest)(nil),     // 92: quorate.admin.v1.BatchDigestsRequest
-	(*BatchDigestsResponse)(nil),    // 93: quorate.admin.v1.BatchDigestsResponse
-	(*BatchDigest)(nil),             // 94: quorate.admin.v1.BatchDigest
-	(*PlanSplitsRequest)(nil),       // 95: quorate.admin.v1.PlanSplitsRequest
-	(*PlanSplitsResponse)(nil),      // 96: quorate.admin.v1.PlanSplitsResponse
-	(*PlannedSplit)(nil),            // 97: quorate.admin.v1.PlannedSplit
-	(*SplitGroupRequest)(nil),       // 98: quorate.admin.v1.SplitGroupRequest
-	(*SplitGroupResponse)(nil),      // 99: quorate.admin.v1.SplitGroupResponse
-	(*PlacementMap)(nil),            // 100: quorate.admin.v1.PlacementMap
-	(*PlacedNode)(nil),              // 101: quorate.admin.v1.PlacedNode
-	(*PlacedGroup)(nil),             // 102: quorate.admin.v1.PlacedGroup
-	(*PlacedReplica)(nil),           // 103: quorate.admin.v1.PlacedReplica
-	(*Move)(nil),                    // 104: quorate.admin.v1.Move
-	(*GetPlacementRequest)(nil),     // 105: quorate.admin.v1.GetPlacementRequest
-	(*GetPlacementResponse)(nil),    // 106: quorate.admin.v1.GetPlacementResponse
-	(*AbandonedMove)(nil),           // 107: quorate.admin.v1.AbandonedMove
-	(*NodeLoad)(nil),                // 108: quorate.admin.v1.NodeLoad
-	(*GroupLoad)(nil),               // 109: quorate.admin.v1.GroupLoad
-	(*MoveStatus)(nil),              // 110: quorate.admin.v1.MoveStatus
-	(*ChangePlacementRequest)(nil),  // 111: quorate.admin.v1.ChangePlacementRequest
-	(*MoveReplica)(nil),             // 112: quorate.admin.v1.MoveReplica
-	(*SetDuty)(nil),                 // 113: quorate.admin.v1.SetDuty
-	(*ChangePlacementResponse)(nil), // 114: quorate.admin.v1.ChangePlacementResponse
-	(*RestoreGroupRequest)(nil),     // 115: quorate.admin.v1.RestoreGroupRequest
-	(*RestoreDecision)(nil),         // 116: quorate.admin.v1.RestoreDecision
-	(*RestoreGroupResponse)(nil),    // 117: quorate.admin.v1.RestoreGroupResponse
-	(*Survivor)(nil),                // 118: quorate.admin.v1.Survivor
-	(*GroupRestore)(nil),            // 119: quorate.admin.v1.GroupRestore
-	(*quoratev1.LogInfo)(nil),       // 120: quorate.v1.LogInfo
-	(quoratev1.Role)(0),             // 121: quorate.v1.Role
-	(*quoratev1.LeaderHint)(nil),    // 122: quorate.v1.LeaderHint
+	(*Protection)(nil),              // 27: quorate.admin.v1.Protection
+	(*Shortfall)(nil),               // 28: quorate.admin.v1.Shortfall
+	(*ServiceReport)(nil),           // 29: quorate.admin.v1.ServiceReport
+	(*ReportServiceRequest)(nil),    // 30: quorate.admin.v1.ReportServiceRequest
+	(*ReportServiceResponse)(nil),   // 31: quorate.admin.v1.ReportServiceResponse
+	(*ServiceStatus)(nil),           // 32: quorate.admin.v1.ServiceStatus
+	(*LinkStatus)(nil),              // 33: quorate.admin.v1.LinkStatus
+	(*ReplacedCursor)(nil),          // 34: quorate.admin.v1.ReplacedCursor
+	(*LinkContact)(nil),             // 35: quorate.admin.v1.LinkContact
+	(*RunnerStatus)(nil),            // 36: quorate.admin.v1.RunnerStatus
+	(*Alarm)(nil),                   // 37: quorate.admin.v1.Alarm
+	(*RecentRequest)(nil),           // 38: quorate.admin.v1.RecentRequest
+	(*RecentResponse)(nil),          // 39: quorate.admin.v1.RecentResponse
+	(*TopicShare)(nil),              // 40: quorate.admin.v1.TopicShare
+	(*ConsumerShare)(nil),           // 41: quorate.admin.v1.ConsumerShare
+	(*KafkaGateway)(nil),            // 42: quorate.admin.v1.KafkaGateway
+	(*GroupCursors)(nil),            // 43: quorate.admin.v1.GroupCursors
+	(*LaggingCursor)(nil),           // 44: quorate.admin.v1.LaggingCursor
+	(*Series)(nil),                  // 45: quorate.admin.v1.Series
+	(*LeaderChange)(nil),            // 46: quorate.admin.v1.LeaderChange
+	(*LogActivity)(nil),             // 47: quorate.admin.v1.LogActivity
+	(*OpenPort)(nil),                // 48: quorate.admin.v1.OpenPort
+	(*ForwardStatus)(nil),           // 49: quorate.admin.v1.ForwardStatus
+	(*ReadCount)(nil),               // 50: quorate.admin.v1.ReadCount
+	(*GroupStatus)(nil),             // 51: quorate.admin.v1.GroupStatus
+	(*HeldBackBy)(nil),              // 52: quorate.admin.v1.HeldBackBy
+	(*Members)(nil),                 // 53: quorate.admin.v1.Members
+	(*Member)(nil),                  // 54: quorate.admin.v1.Member
+	(*JoinRequest)(nil),             // 55: quorate.admin.v1.JoinRequest
+	(*ServiceCertificate)(nil),      // 56: quorate.admin.v1.ServiceCertificate
+	(*JoinResponse)(nil),            // 57: quorate.admin.v1.JoinResponse
+	(*JoinByNameRequest)(nil),       // 58: quorate.admin.v1.JoinByNameRequest
+	(*JoinByNameResponse)(nil),      // 59: quorate.admin.v1.JoinByNameResponse
+	(*WaitingNode)(nil),             // 60: quorate.admin.v1.WaitingNode
+	(*NodePlace)(nil),               // 61: quorate.admin.v1.NodePlace
+	(*DrainRequest)(nil),            // 62: quorate.admin.v1.DrainRequest
+	(*DrainMemberRequest)(nil),      // 63: quorate.admin.v1.DrainMemberRequest
+	(*DrainResponse)(nil),           // 64: quorate.admin.v1.DrainResponse
+	(*RecordDrainRequest)(nil),      // 65: quorate.admin.v1.RecordDrainRequest
+	(*ReserveNodeIdRequest)(nil),    // 66: quorate.admin.v1.ReserveNodeIdRequest
+	(*ReserveNodeIdResponse)(nil),   // 67: quorate.admin.v1.ReserveNodeIdResponse
+	(*PreferLeadersRequest)(nil),    // 68: quorate.admin.v1.PreferLeadersRequest
+	(*AddLearnerRequest)(nil),       // 69: quorate.admin.v1.AddLearnerRequest
+	(*ChangeMembersRequest)(nil),    // 70: quorate.admin.v1.ChangeMembersRequest
+	(*SetMemberGoalsRequest)(nil),   // 71: quorate.admin.v1.SetMemberGoalsRequest
+	(*NewMember)(nil),               // 72: quorate.admin.v1.NewMember
+	(*GetMemberGoalsRequest)(nil),   // 73: quorate.admin.v1.GetMemberGoalsRequest
+	(*GetMemberGoalsResponse)(nil),  // 74: quorate.admin.v1.GetMemberGoalsResponse
+	(*MemberGoal)(nil),              // 75: quorate.admin.v1.MemberGoal
+	(*MembersResponse)(nil),         // 76: quorate.admin.v1.MembersResponse
+	(*AcceptTimeRequest)(nil),       // 77: quorate.admin.v1.AcceptTimeRequest
+	(*AcceptTimeResponse)(nil),      // 78: quorate.admin.v1.AcceptTimeResponse
+	(*GiveUpRecordsRequest)(nil),    // 79: quorate.admin.v1.GiveUpRecordsRequest
+	(*GiveUpRecordsResponse)(nil),   // 80: quorate.admin.v1.GiveUpRecordsResponse
+	(*RaiseLevelRequest)(nil),       // 81: quorate.admin.v1.RaiseLevelRequest
+	(*RaiseLevelResponse)(nil),      // 82: quorate.admin.v1.RaiseLevelResponse
+	(*ReplicaProgress)(nil),         // 83: quorate.admin.v1.ReplicaProgress
+	(*ScrubStatus)(nil),             // 84: quorate.admin.v1.ScrubStatus
+	(*DamageReport)(nil),            // 85: quorate.admin.v1.DamageReport
+	(*DiskStatus)(nil),              // 86: quorate.admin.v1.DiskStatus
+	(*TransferLeaderRequest)(nil),   // 87: quorate.admin.v1.TransferLeaderRequest
+	(*TransferLeaderResponse)(nil),  // 88: quorate.admin.v1.TransferLeaderResponse
+	(*TriggerSnapshotRequest)(nil),  // 89: quorate.admin.v1.TriggerSnapshotRequest
+	(*TriggerSnapshotResponse)(nil), // 90: quorate.admin.v1.TriggerSnapshotResponse
+	(*MarkDigestRequest)(nil),       // 91: quorate.admin.v1.MarkDigestRequest
+	(*MarkDigestResponse)(nil),      // 92: quorate.admin.v1.MarkDigestResponse
+	(*DigestAtRequest)(nil),         // 93: quorate.admin.v1.DigestAtRequest
+	(*DigestAtResponse)(nil),        // 94: quorate.admin.v1.DigestAtResponse
+	(*LogDigest)(nil),               // 95: quorate.admin.v1.LogDigest
+	(*BatchDigestsRequest)(nil),     // 96: quorate.admin.v1.BatchDigestsRequest
+	(*BatchDigestsResponse)(nil),    // 97: quorate.admin.v1.BatchDigestsResponse
+	(*BatchDigest)(nil),             // 98: quorate.admin.v1.BatchDigest
+	(*PlanSplitsRequest)(nil),       // 99: quorate.admin.v1.PlanSplitsRequest
+	(*PlanSplitsResponse)(nil),      // 100: quorate.admin.v1.PlanSplitsResponse
+	(*PlannedSplit)(nil),            // 101: quorate.admin.v1.PlannedSplit
+	(*SplitGroupRequest)(nil),       // 102: quorate.admin.v1.SplitGroupRequest
+	(*SplitGroupResponse)(nil),      // 103: quorate.admin.v1.SplitGroupResponse
+	(*PlacementMap)(nil),            // 104: quorate.admin.v1.PlacementMap
+	(*PlacedNode)(nil),              // 105: quorate.admin.v1.PlacedNode
+	(*PlacedGroup)(nil),             // 106: quorate.admin.v1.PlacedGroup
+	(*PlacedReplica)(nil),           // 107: quorate.admin.v1.PlacedReplica
+	(*Move)(nil),                    // 108: quorate.admin.v1.Move
+	(*GetPlacementRequest)(nil),     // 109: quorate.admin.v1.GetPlacementRequest
+	(*GetPlacementResponse)(nil),    // 110: quorate.admin.v1.GetPlacementResponse
+	(*AbandonedMove)(nil),           // 111: quorate.admin.v1.AbandonedMove
+	(*NodeLoad)(nil),                // 112: quorate.admin.v1.NodeLoad
+	(*GroupLoad)(nil),               // 113: quorate.admin.v1.GroupLoad
+	(*MoveStatus)(nil),              // 114: quorate.admin.v1.MoveStatus
+	(*ChangePlacementRequest)(nil),  // 115: quorate.admin.v1.ChangePlacementRequest
+	(*MoveReplica)(nil),             // 116: quorate.admin.v1.MoveReplica
+	(*SetDuty)(nil),                 // 117: quorate.admin.v1.SetDuty
+	(*ChangePlacementResponse)(nil), // 118: quorate.admin.v1.ChangePlacementResponse
+	(*RestoreGroupRequest)(nil),     // 119: quorate.admin.v1.RestoreGroupRequest
+	(*RestoreDecision)(nil),         // 120: quorate.admin.v1.RestoreDecision
+	(*RestoreGroupResponse)(nil),    // 121: quorate.admin.v1.RestoreGroupResponse
+	(*Survivor)(nil),                // 122: quorate.admin.v1.Survivor
+	(*GroupRestore)(nil),            // 123: quorate.admin.v1.GroupRestore
+	(*quoratev1.LogInfo)(nil),       // 124: quorate.v1.LogInfo
+	(quoratev1.Role)(0),             // 125: quorate.v1.Role
+	(*quoratev1.LeaderHint)(nil),    // 126: quorate.v1.LeaderHint
 }
 var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	7,   // 0: quorate.admin.v1.Principal.rules:type_name -> quorate.admin.v1.Rule
@@ -9511,147 +9863,155 @@ var file_quorate_admin_v1_admin_proto_depIdxs = []int32{
 	16,  // 6: quorate.admin.v1.ChangeAccessRequest.origin:type_name -> quorate.admin.v1.AccessOrigin
 	12,  // 7: quorate.admin.v1.ChangeAccessRequest.revoke_certificates:type_name -> quorate.admin.v1.CertificateRevocation
 	7,   // 8: quorate.admin.v1.ExplainAccessResponse.rule:type_name -> quorate.admin.v1.Rule
-	31,  // 9: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	33,  // 9: quorate.admin.v1.WhoAmIResponse.links:type_name -> quorate.admin.v1.LinkStatus
 	24,  // 10: quorate.admin.v1.WhoAmIResponse.rules:type_name -> quorate.admin.v1.CallerRules
 	22,  // 11: quorate.admin.v1.WhoAmIResponse.quotas:type_name -> quorate.admin.v1.CallerQuotas
 	23,  // 12: quorate.admin.v1.WhoAmIResponse.exclusive:type_name -> quorate.admin.v1.ExclusiveNames
 	9,   // 13: quorate.admin.v1.WhoAmIResponse.login:type_name -> quorate.admin.v1.Login
-	7,   // 14: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
-	48,  // 15: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
-	82,  // 16: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
-	46,  // 17: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
-	47,  // 18: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
-	45,  // 19: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
-	34,  // 20: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
-	31,  // 21: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
-	100, // 22: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
-	80,  // 23: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
-	30,  // 24: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
-	0,   // 25: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
-	27,  // 26: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
-	27,  // 27: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
-	2,   // 28: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
-	33,  // 29: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
-	32,  // 30: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
-	1,   // 31: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
-	3,   // 32: quorate.admin.v1.RunnerStatus.cause:type_name -> quorate.admin.v1.RunnerCause
-	42,  // 33: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
-	43,  // 34: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
-	44,  // 35: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
-	40,  // 36: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
-	37,  // 37: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
-	39,  // 38: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
-	38,  // 39: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
-	41,  // 40: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
-	120, // 41: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
-	121, // 42: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
-	122, // 43: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
-	79,  // 44: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
-	50,  // 45: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
-	49,  // 46: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
-	51,  // 47: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
-	51,  // 48: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
-	56,  // 49: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
-	57,  // 50: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
-	51,  // 51: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
-	58,  // 52: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
-	68,  // 53: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
-	71,  // 54: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
-	50,  // 55: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
-	6,   // 56: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
-	50,  // 57: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
-	81,  // 58: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
-	122, // 59: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
-	91,  // 60: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
-	94,  // 61: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
-	97,  // 62: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
-	101, // 63: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
-	102, // 64: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
-	119, // 65: quorate.admin.v1.PlacementMap.restores:type_name -> quorate.admin.v1.GroupRestore
-	4,   // 66: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
-	103, // 67: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
-	104, // 68: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
-	5,   // 69: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
-	100, // 70: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	108, // 71: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
-	109, // 72: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
-	110, // 73: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
-	107, // 74: quorate.admin.v1.GetPlacementResponse.abandoned:type_name -> quorate.admin.v1.AbandonedMove
-	104, // 75: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
-	112, // 76: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
-	113, // 77: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
-	4,   // 78: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
-	100, // 79: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
-	116, // 80: quorate.admin.v1.RestoreGroupRequest.decision:type_name -> quorate.admin.v1.RestoreDecision
-	118, // 81: quorate.admin.v1.RestoreGroupResponse.survivor:type_name -> quorate.admin.v1.Survivor
-	119, // 82: quorate.admin.v1.RestoreGroupResponse.restore:type_name -> quorate.admin.v1.GroupRestore
-	25,  // 83: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
-	35,  // 84: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
-	83,  // 85: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
-	58,  // 86: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
-	59,  // 87: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
-	61,  // 88: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
-	62,  // 89: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
-	64,  // 90: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
-	65,  // 91: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
-	66,  // 92: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
-	67,  // 93: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
-	69,  // 94: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
-	77,  // 95: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
-	73,  // 96: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
-	95,  // 97: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
-	98,  // 98: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
-	105, // 99: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
-	111, // 100: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
-	115, // 101: quorate.admin.v1.AdminService.RestoreGroup:input_type -> quorate.admin.v1.RestoreGroupRequest
-	75,  // 102: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
-	85,  // 103: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
-	87,  // 104: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
-	89,  // 105: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
-	13,  // 106: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
-	15,  // 107: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
-	18,  // 108: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
-	20,  // 109: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
-	28,  // 110: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
-	52,  // 111: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
-	92,  // 112: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
-	54,  // 113: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
-	26,  // 114: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
-	36,  // 115: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
-	84,  // 116: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
-	60,  // 117: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
-	60,  // 118: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
-	72,  // 119: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
-	63,  // 120: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
-	72,  // 121: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
-	72,  // 122: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
-	72,  // 123: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
-	72,  // 124: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
-	70,  // 125: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
-	78,  // 126: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
-	74,  // 127: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
-	96,  // 128: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
-	99,  // 129: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
-	106, // 130: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
-	114, // 131: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
-	117, // 132: quorate.admin.v1.AdminService.RestoreGroup:output_type -> quorate.admin.v1.RestoreGroupResponse
-	76,  // 133: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
-	86,  // 134: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
-	88,  // 135: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
-	90,  // 136: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
-	14,  // 137: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
-	17,  // 138: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
-	19,  // 139: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
-	21,  // 140: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
-	29,  // 141: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
-	53,  // 142: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
-	93,  // 143: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
-	55,  // 144: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
-	114, // [114:145] is the sub-list for method output_type
-	83,  // [83:114] is the sub-list for method input_type
-	83,  // [83:83] is the sub-list for extension type_name
-	83,  // [83:83] is the sub-list for extension extendee
-	0,   // [0:83] is the sub-list for field type_name
+	33,  // 14: quorate.admin.v1.WhoAmIResponse.ended_links:type_name -> quorate.admin.v1.LinkStatus
+	7,   // 15: quorate.admin.v1.CallerRules.rules:type_name -> quorate.admin.v1.Rule
+	51,  // 16: quorate.admin.v1.StatusResponse.groups:type_name -> quorate.admin.v1.GroupStatus
+	86,  // 17: quorate.admin.v1.StatusResponse.disk:type_name -> quorate.admin.v1.DiskStatus
+	49,  // 18: quorate.admin.v1.StatusResponse.forward:type_name -> quorate.admin.v1.ForwardStatus
+	50,  // 19: quorate.admin.v1.StatusResponse.reads:type_name -> quorate.admin.v1.ReadCount
+	48,  // 20: quorate.admin.v1.StatusResponse.open_ports:type_name -> quorate.admin.v1.OpenPort
+	37,  // 21: quorate.admin.v1.StatusResponse.alarms:type_name -> quorate.admin.v1.Alarm
+	33,  // 22: quorate.admin.v1.StatusResponse.links:type_name -> quorate.admin.v1.LinkStatus
+	104, // 23: quorate.admin.v1.StatusResponse.placement:type_name -> quorate.admin.v1.PlacementMap
+	84,  // 24: quorate.admin.v1.StatusResponse.scrub:type_name -> quorate.admin.v1.ScrubStatus
+	32,  // 25: quorate.admin.v1.StatusResponse.services:type_name -> quorate.admin.v1.ServiceStatus
+	27,  // 26: quorate.admin.v1.StatusResponse.protections:type_name -> quorate.admin.v1.Protection
+	0,   // 27: quorate.admin.v1.Protection.kind:type_name -> quorate.admin.v1.ServiceKind
+	28,  // 28: quorate.admin.v1.Protection.shortfalls:type_name -> quorate.admin.v1.Shortfall
+	0,   // 29: quorate.admin.v1.ServiceReport.kind:type_name -> quorate.admin.v1.ServiceKind
+	28,  // 30: quorate.admin.v1.ServiceReport.shortfalls:type_name -> quorate.admin.v1.Shortfall
+	29,  // 31: quorate.admin.v1.ReportServiceRequest.report:type_name -> quorate.admin.v1.ServiceReport
+	29,  // 32: quorate.admin.v1.ServiceStatus.report:type_name -> quorate.admin.v1.ServiceReport
+	2,   // 33: quorate.admin.v1.LinkStatus.role:type_name -> quorate.admin.v1.LinkRole
+	36,  // 34: quorate.admin.v1.LinkStatus.runner:type_name -> quorate.admin.v1.RunnerStatus
+	35,  // 35: quorate.admin.v1.LinkStatus.contact:type_name -> quorate.admin.v1.LinkContact
+	1,   // 36: quorate.admin.v1.LinkStatus.notice:type_name -> quorate.admin.v1.LinkNotice
+	34,  // 37: quorate.admin.v1.LinkStatus.replaced_cursors:type_name -> quorate.admin.v1.ReplacedCursor
+	3,   // 38: quorate.admin.v1.RunnerStatus.cause:type_name -> quorate.admin.v1.RunnerCause
+	45,  // 39: quorate.admin.v1.RecentResponse.series:type_name -> quorate.admin.v1.Series
+	46,  // 40: quorate.admin.v1.RecentResponse.leader_changes:type_name -> quorate.admin.v1.LeaderChange
+	47,  // 41: quorate.admin.v1.RecentResponse.logs:type_name -> quorate.admin.v1.LogActivity
+	43,  // 42: quorate.admin.v1.RecentResponse.cursors:type_name -> quorate.admin.v1.GroupCursors
+	40,  // 43: quorate.admin.v1.RecentResponse.topics:type_name -> quorate.admin.v1.TopicShare
+	42,  // 44: quorate.admin.v1.RecentResponse.kafka_gateways:type_name -> quorate.admin.v1.KafkaGateway
+	41,  // 45: quorate.admin.v1.TopicShare.consumers:type_name -> quorate.admin.v1.ConsumerShare
+	44,  // 46: quorate.admin.v1.GroupCursors.lagging:type_name -> quorate.admin.v1.LaggingCursor
+	124, // 47: quorate.admin.v1.LogActivity.log:type_name -> quorate.v1.LogInfo
+	125, // 48: quorate.admin.v1.GroupStatus.role:type_name -> quorate.v1.Role
+	126, // 49: quorate.admin.v1.GroupStatus.leader:type_name -> quorate.v1.LeaderHint
+	83,  // 50: quorate.admin.v1.GroupStatus.progress:type_name -> quorate.admin.v1.ReplicaProgress
+	53,  // 51: quorate.admin.v1.GroupStatus.members:type_name -> quorate.admin.v1.Members
+	52,  // 52: quorate.admin.v1.GroupStatus.held_back_by:type_name -> quorate.admin.v1.HeldBackBy
+	54,  // 53: quorate.admin.v1.Members.nodes:type_name -> quorate.admin.v1.Member
+	56,  // 54: quorate.admin.v1.JoinRequest.services:type_name -> quorate.admin.v1.ServiceCertificate
+	54,  // 55: quorate.admin.v1.JoinResponse.nodes:type_name -> quorate.admin.v1.Member
+	56,  // 56: quorate.admin.v1.JoinResponse.services:type_name -> quorate.admin.v1.ServiceCertificate
+	60,  // 57: quorate.admin.v1.JoinByNameResponse.waiting:type_name -> quorate.admin.v1.WaitingNode
+	61,  // 58: quorate.admin.v1.JoinByNameResponse.place:type_name -> quorate.admin.v1.NodePlace
+	54,  // 59: quorate.admin.v1.NodePlace.nodes:type_name -> quorate.admin.v1.Member
+	62,  // 60: quorate.admin.v1.DrainMemberRequest.drain:type_name -> quorate.admin.v1.DrainRequest
+	72,  // 61: quorate.admin.v1.SetMemberGoalsRequest.add:type_name -> quorate.admin.v1.NewMember
+	75,  // 62: quorate.admin.v1.GetMemberGoalsResponse.goals:type_name -> quorate.admin.v1.MemberGoal
+	53,  // 63: quorate.admin.v1.GetMemberGoalsResponse.members:type_name -> quorate.admin.v1.Members
+	6,   // 64: quorate.admin.v1.MemberGoal.kind:type_name -> quorate.admin.v1.MemberGoal.Kind
+	53,  // 65: quorate.admin.v1.MembersResponse.members:type_name -> quorate.admin.v1.Members
+	85,  // 66: quorate.admin.v1.ScrubStatus.damage:type_name -> quorate.admin.v1.DamageReport
+	126, // 67: quorate.admin.v1.TransferLeaderResponse.leader:type_name -> quorate.v1.LeaderHint
+	95,  // 68: quorate.admin.v1.DigestAtResponse.logs:type_name -> quorate.admin.v1.LogDigest
+	98,  // 69: quorate.admin.v1.BatchDigestsResponse.batches:type_name -> quorate.admin.v1.BatchDigest
+	101, // 70: quorate.admin.v1.PlanSplitsResponse.splits:type_name -> quorate.admin.v1.PlannedSplit
+	105, // 71: quorate.admin.v1.PlacementMap.nodes:type_name -> quorate.admin.v1.PlacedNode
+	106, // 72: quorate.admin.v1.PlacementMap.groups:type_name -> quorate.admin.v1.PlacedGroup
+	123, // 73: quorate.admin.v1.PlacementMap.restores:type_name -> quorate.admin.v1.GroupRestore
+	4,   // 74: quorate.admin.v1.PlacedNode.duty:type_name -> quorate.admin.v1.NodeDuty
+	107, // 75: quorate.admin.v1.PlacedGroup.replicas:type_name -> quorate.admin.v1.PlacedReplica
+	108, // 76: quorate.admin.v1.PlacedGroup.moving:type_name -> quorate.admin.v1.Move
+	5,   // 77: quorate.admin.v1.Move.reason:type_name -> quorate.admin.v1.MoveReason
+	104, // 78: quorate.admin.v1.GetPlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	112, // 79: quorate.admin.v1.GetPlacementResponse.nodes:type_name -> quorate.admin.v1.NodeLoad
+	113, // 80: quorate.admin.v1.GetPlacementResponse.groups:type_name -> quorate.admin.v1.GroupLoad
+	114, // 81: quorate.admin.v1.GetPlacementResponse.moves:type_name -> quorate.admin.v1.MoveStatus
+	111, // 82: quorate.admin.v1.GetPlacementResponse.abandoned:type_name -> quorate.admin.v1.AbandonedMove
+	108, // 83: quorate.admin.v1.MoveStatus.moving:type_name -> quorate.admin.v1.Move
+	116, // 84: quorate.admin.v1.ChangePlacementRequest.move_replica:type_name -> quorate.admin.v1.MoveReplica
+	117, // 85: quorate.admin.v1.ChangePlacementRequest.duty:type_name -> quorate.admin.v1.SetDuty
+	4,   // 86: quorate.admin.v1.SetDuty.duty:type_name -> quorate.admin.v1.NodeDuty
+	104, // 87: quorate.admin.v1.ChangePlacementResponse.map:type_name -> quorate.admin.v1.PlacementMap
+	120, // 88: quorate.admin.v1.RestoreGroupRequest.decision:type_name -> quorate.admin.v1.RestoreDecision
+	122, // 89: quorate.admin.v1.RestoreGroupResponse.survivor:type_name -> quorate.admin.v1.Survivor
+	123, // 90: quorate.admin.v1.RestoreGroupResponse.restore:type_name -> quorate.admin.v1.GroupRestore
+	25,  // 91: quorate.admin.v1.AdminService.Status:input_type -> quorate.admin.v1.StatusRequest
+	38,  // 92: quorate.admin.v1.AdminService.Recent:input_type -> quorate.admin.v1.RecentRequest
+	87,  // 93: quorate.admin.v1.AdminService.TransferLeader:input_type -> quorate.admin.v1.TransferLeaderRequest
+	62,  // 94: quorate.admin.v1.AdminService.Drain:input_type -> quorate.admin.v1.DrainRequest
+	63,  // 95: quorate.admin.v1.AdminService.DrainMember:input_type -> quorate.admin.v1.DrainMemberRequest
+	65,  // 96: quorate.admin.v1.AdminService.RecordDrain:input_type -> quorate.admin.v1.RecordDrainRequest
+	66,  // 97: quorate.admin.v1.AdminService.ReserveNodeId:input_type -> quorate.admin.v1.ReserveNodeIdRequest
+	68,  // 98: quorate.admin.v1.AdminService.PreferLeaders:input_type -> quorate.admin.v1.PreferLeadersRequest
+	69,  // 99: quorate.admin.v1.AdminService.AddLearner:input_type -> quorate.admin.v1.AddLearnerRequest
+	70,  // 100: quorate.admin.v1.AdminService.ChangeMembers:input_type -> quorate.admin.v1.ChangeMembersRequest
+	71,  // 101: quorate.admin.v1.AdminService.SetMemberGoals:input_type -> quorate.admin.v1.SetMemberGoalsRequest
+	73,  // 102: quorate.admin.v1.AdminService.GetMemberGoals:input_type -> quorate.admin.v1.GetMemberGoalsRequest
+	81,  // 103: quorate.admin.v1.AdminService.RaiseLevel:input_type -> quorate.admin.v1.RaiseLevelRequest
+	77,  // 104: quorate.admin.v1.AdminService.AcceptTime:input_type -> quorate.admin.v1.AcceptTimeRequest
+	99,  // 105: quorate.admin.v1.AdminService.PlanSplits:input_type -> quorate.admin.v1.PlanSplitsRequest
+	102, // 106: quorate.admin.v1.AdminService.SplitGroup:input_type -> quorate.admin.v1.SplitGroupRequest
+	109, // 107: quorate.admin.v1.AdminService.GetPlacement:input_type -> quorate.admin.v1.GetPlacementRequest
+	115, // 108: quorate.admin.v1.AdminService.ChangePlacement:input_type -> quorate.admin.v1.ChangePlacementRequest
+	119, // 109: quorate.admin.v1.AdminService.RestoreGroup:input_type -> quorate.admin.v1.RestoreGroupRequest
+	79,  // 110: quorate.admin.v1.AdminService.GiveUpRecords:input_type -> quorate.admin.v1.GiveUpRecordsRequest
+	89,  // 111: quorate.admin.v1.AdminService.TriggerSnapshot:input_type -> quorate.admin.v1.TriggerSnapshotRequest
+	91,  // 112: quorate.admin.v1.AdminService.MarkDigest:input_type -> quorate.admin.v1.MarkDigestRequest
+	93,  // 113: quorate.admin.v1.AdminService.DigestAt:input_type -> quorate.admin.v1.DigestAtRequest
+	13,  // 114: quorate.admin.v1.AdminService.GetAccess:input_type -> quorate.admin.v1.GetAccessRequest
+	15,  // 115: quorate.admin.v1.AdminService.ChangeAccess:input_type -> quorate.admin.v1.ChangeAccessRequest
+	18,  // 116: quorate.admin.v1.AdminService.ExplainAccess:input_type -> quorate.admin.v1.ExplainAccessRequest
+	20,  // 117: quorate.admin.v1.AdminService.WhoAmI:input_type -> quorate.admin.v1.WhoAmIRequest
+	30,  // 118: quorate.admin.v1.AdminService.ReportService:input_type -> quorate.admin.v1.ReportServiceRequest
+	55,  // 119: quorate.admin.v1.AdminService.Join:input_type -> quorate.admin.v1.JoinRequest
+	96,  // 120: quorate.admin.v1.AdminService.BatchDigests:input_type -> quorate.admin.v1.BatchDigestsRequest
+	58,  // 121: quorate.admin.v1.JoinService.JoinByName:input_type -> quorate.admin.v1.JoinByNameRequest
+	26,  // 122: quorate.admin.v1.AdminService.Status:output_type -> quorate.admin.v1.StatusResponse
+	39,  // 123: quorate.admin.v1.AdminService.Recent:output_type -> quorate.admin.v1.RecentResponse
+	88,  // 124: quorate.admin.v1.AdminService.TransferLeader:output_type -> quorate.admin.v1.TransferLeaderResponse
+	64,  // 125: quorate.admin.v1.AdminService.Drain:output_type -> quorate.admin.v1.DrainResponse
+	64,  // 126: quorate.admin.v1.AdminService.DrainMember:output_type -> quorate.admin.v1.DrainResponse
+	76,  // 127: quorate.admin.v1.AdminService.RecordDrain:output_type -> quorate.admin.v1.MembersResponse
+	67,  // 128: quorate.admin.v1.AdminService.ReserveNodeId:output_type -> quorate.admin.v1.ReserveNodeIdResponse
+	76,  // 129: quorate.admin.v1.AdminService.PreferLeaders:output_type -> quorate.admin.v1.MembersResponse
+	76,  // 130: quorate.admin.v1.AdminService.AddLearner:output_type -> quorate.admin.v1.MembersResponse
+	76,  // 131: quorate.admin.v1.AdminService.ChangeMembers:output_type -> quorate.admin.v1.MembersResponse
+	76,  // 132: quorate.admin.v1.AdminService.SetMemberGoals:output_type -> quorate.admin.v1.MembersResponse
+	74,  // 133: quorate.admin.v1.AdminService.GetMemberGoals:output_type -> quorate.admin.v1.GetMemberGoalsResponse
+	82,  // 134: quorate.admin.v1.AdminService.RaiseLevel:output_type -> quorate.admin.v1.RaiseLevelResponse
+	78,  // 135: quorate.admin.v1.AdminService.AcceptTime:output_type -> quorate.admin.v1.AcceptTimeResponse
+	100, // 136: quorate.admin.v1.AdminService.PlanSplits:output_type -> quorate.admin.v1.PlanSplitsResponse
+	103, // 137: quorate.admin.v1.AdminService.SplitGroup:output_type -> quorate.admin.v1.SplitGroupResponse
+	110, // 138: quorate.admin.v1.AdminService.GetPlacement:output_type -> quorate.admin.v1.GetPlacementResponse
+	118, // 139: quorate.admin.v1.AdminService.ChangePlacement:output_type -> quorate.admin.v1.ChangePlacementResponse
+	121, // 140: quorate.admin.v1.AdminService.RestoreGroup:output_type -> quorate.admin.v1.RestoreGroupResponse
+	80,  // 141: quorate.admin.v1.AdminService.GiveUpRecords:output_type -> quorate.admin.v1.GiveUpRecordsResponse
+	90,  // 142: quorate.admin.v1.AdminService.TriggerSnapshot:output_type -> quorate.admin.v1.TriggerSnapshotResponse
+	92,  // 143: quorate.admin.v1.AdminService.MarkDigest:output_type -> quorate.admin.v1.MarkDigestResponse
+	94,  // 144: quorate.admin.v1.AdminService.DigestAt:output_type -> quorate.admin.v1.DigestAtResponse
+	14,  // 145: quorate.admin.v1.AdminService.GetAccess:output_type -> quorate.admin.v1.GetAccessResponse
+	17,  // 146: quorate.admin.v1.AdminService.ChangeAccess:output_type -> quorate.admin.v1.ChangeAccessResponse
+	19,  // 147: quorate.admin.v1.AdminService.ExplainAccess:output_type -> quorate.admin.v1.ExplainAccessResponse
+	21,  // 148: quorate.admin.v1.AdminService.WhoAmI:output_type -> quorate.admin.v1.WhoAmIResponse
+	31,  // 149: quorate.admin.v1.AdminService.ReportService:output_type -> quorate.admin.v1.ReportServiceResponse
+	57,  // 150: quorate.admin.v1.AdminService.Join:output_type -> quorate.admin.v1.JoinResponse
+	97,  // 151: quorate.admin.v1.AdminService.BatchDigests:output_type -> quorate.admin.v1.BatchDigestsResponse
+	59,  // 152: quorate.admin.v1.JoinService.JoinByName:output_type -> quorate.admin.v1.JoinByNameResponse
+	122, // [122:153] is the sub-list for method output_type
+	91,  // [91:122] is the sub-list for method input_type
+	91,  // [91:91] is the sub-list for extension type_name
+	91,  // [91:91] is the sub-list for extension extendee
+	0,   // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_quorate_admin_v1_admin_proto_init() }
@@ -9664,33 +10024,33 @@ func file_quorate_admin_v1_admin_proto_init() {
 	file_quorate_admin_v1_admin_proto_msgTypes[14].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[15].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[19].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[24].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[25].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[26].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[27].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[28].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[29].OneofWrappers = []any{}
 	file_quorate_admin_v1_admin_proto_msgTypes[30].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[34].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[36].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[41].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[48].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[33].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[37].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[39].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[44].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[52].OneofWrappers = []any{
 		(*JoinByNameResponse_Waiting)(nil),
 		(*JoinByNameResponse_Place)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[54].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[59].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[66].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[68].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[73].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[74].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[101].OneofWrappers = []any{}
-	file_quorate_admin_v1_admin_proto_msgTypes[104].OneofWrappers = []any{
+	file_quorate_admin_v1_admin_proto_msgTypes[58].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[63].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[77].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[78].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[105].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[108].OneofWrappers = []any{
 		(*ChangePlacementRequest_Replicas)(nil),
 		(*ChangePlacementRequest_Paused)(nil),
 		(*ChangePlacementRequest_MoveReplica)(nil),
 		(*ChangePlacementRequest_Duty)(nil),
 		(*ChangePlacementRequest_Cancel)(nil),
 	}
-	file_quorate_admin_v1_admin_proto_msgTypes[112].OneofWrappers = []any{}
+	file_quorate_admin_v1_admin_proto_msgTypes[116].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -9699,7 +10059,7 @@ func file_quorate_admin_v1_admin_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_admin_v1_admin_proto_rawDesc), len(file_quorate_admin_v1_admin_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   113,
+			NumMessages:   117,
 			NumExtensions: 0,
 			NumServices:   2,
 		},

@@ -5,6 +5,7 @@
 //! - [`bystander`]: a group with a healthy majority serves a tenant with a light load.
 //! - `leaders`, `memory`: each term has one leader, and no process outgrows the manual's formula.
 //! - `alarms`: if clients fail for long, an alarm says why, and after healing the alarms clear.
+//! - `protection`: after healing, each archive and link is shown as protecting.
 
 mod alarms;
 pub mod archive;
@@ -13,6 +14,7 @@ mod leaders;
 mod memory;
 mod outage;
 pub mod placement;
+mod protection;
 mod readable;
 pub mod sites;
 mod usage;
@@ -40,7 +42,8 @@ pub async fn after_healing(world: &World, loads: &Loads) -> Result<()> {
     loads.until_served(world).await?;
     sites::until_copied(world).await?;
     archive::after_healing(world).await?;
-    alarms::until_cleared(world).await
+    alarms::until_cleared(world).await?;
+    protection::until_restored(world).await
 }
 
 /// Adds the final state of all replicas to the history, and checks what must hold after the load.

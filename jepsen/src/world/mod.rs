@@ -153,6 +153,13 @@ impl World {
 
     /// Ends a machine from [`World::add_machine`]. Its log stays.
     pub fn remove_machine(&self, machine: &Machine) {
+        let is_service =
+            |other: &Other| other.machine.number == machine.number && other.service.is_some();
+        // The nodes report a service that is killed for an hour.
+        let raises_alarm = self.state.lock().others.iter().any(is_service);
+        if raises_alarm {
+            self.expect_alarm(quorate_proto::alarms::SERVICE_FAILING);
+        }
         machine.scrap();
         self.state.lock().others.retain(|other| other.machine.number != machine.number);
         self.rack.release(&(machine.number.0..machine.number.0 + 1));

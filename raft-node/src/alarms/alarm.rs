@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_proto::alarms::LED_WITHIN_MS;
 use quorate_state_machine::types::GroupId;
 
 use crate::member::NodeId;
@@ -111,6 +112,9 @@ alarms! {
     ArchiveBehind: "archive_behind" false 0
         "An archive's exposure exceeds its limit (`--alarm-after`): the archiver is down, or can't write to its store."
         "Start the archiver, or check its log. If the archive is retired, run `quorate archive forget NAME`.";
+    ServiceFailing: "service_failing" false 10
+        "A gateway, an archiver or a mirror's runner has been silent for 20 s without being stopped, or reports that it can't do a part of its work. A silent one is forgotten after an hour, and doesn't count while its archive or link is behind."
+        "`quorate status` names the service, and says what it can't do. Check the log of a silent one, and start it again.";
     ArchiveGap: "archive_gap" false 0
         "Records were trimmed or expired before they were archived."
         "See which records are missing with `quorate archive status URL`, then run `quorate archive accept-gap URL`.";
@@ -166,6 +170,11 @@ alarms! {
         "`quorate status` names it, and prints the commands that replace it.";
 }
 
+const _: () = assert!(
+    AlarmKind::NoLeader.delay().as_millis() >= LED_WITHIN_MS as u128,
+    "a proof from before the leader's loss must not refute the alarm"
+);
+
 impl AlarmKind {
     /// It concerns the whole cluster, and not the node that reports it.
     #[must_use]
@@ -177,6 +186,7 @@ impl AlarmKind {
                 | Self::ZoneMajority
                 | Self::LinkBehind
                 | Self::ArchiveBehind
+                | Self::ServiceFailing
                 | Self::ArchiveGap
                 | Self::ArchiveUnverified
                 | Self::ArchiveForgotten

@@ -3,6 +3,7 @@
 //! Only the leader of that group raises their alarms. A follower may lack the latest report, and would then raise an
 //! alarm for an archive that is current.
 
+use quorate_proto::protection::BEHIND;
 use quorate_state_machine::archive::Report;
 use serde::Serialize;
 
@@ -86,6 +87,24 @@ impl Archive {
     }
 }
 
+/// One thing that can be wrong with an archive.
+pub(super) struct Check {
+    pub alarm: AlarmKind,
+    /// Its kind as a shortfall.
+    pub kind: &'static str,
+    /// Completes a sentence about the archive, if it applies.
+    pub problem: fn(&Archive) -> Option<String>,
+}
+
+pub(super) const CHECKS: [Check; 6] = [
+    Check { alarm: AlarmKind::ArchiveBehind, kind: BEHIND, problem: Archive::behind },
+    Check { alarm: AlarmKind::ArchiveGap, kind: "gap", problem: Archive::incomplete },
+    Check { alarm: AlarmKind::ArchiveDamaged, kind: "damaged", problem: Archive::damage },
+    Check { alarm: AlarmKind::ArchivePartial, kind: "partial", problem: Archive::partial },
+    Check { alarm: AlarmKind::ArchiveUnverified, kind: "unverified", problem: Archive::unreadable },
+    Check { alarm: AlarmKind::ArchiveForgotten, kind: "forgotten", problem: Archive::abandoned },
+];
+
 /// An archive that has a limit raises `archive_behind` instead.
 fn is_forgotten<'a>(report: &Report, all: impl Iterator<Item = &'a Report>, now_ms: u64) -> bool {
     let newer = all.filter(|other| {
@@ -126,20 +145,13 @@ pub fn on_leader(first: &Group, now_ms: u64) -> Vec<Archive> {
 /// At most one alarm of each kind, which names every affected archive: clients merge alarms of the same kind, node and
 /// group. The texts omit locations, because the status page needs no login.
 pub(super) fn alarms(archives: &[Archive]) -> impl Iterator<Item = (AlarmKind, String)> {
-    let alarm = |kind: AlarmKind, problem: fn(&Archive) -> Option<String>| {
-        let clause = |archive: &Archive| Some(format!("{} {}", archive.name, problem(archive)?));
+    CHECKS.iter().filter_map(move |check| {
+        let clause =
+            |archive: &Archive| Some(format!("{} {}", archive.name, (check.problem)(archive)?));
         let clauses: Vec<String> = archives.iter().filter_map(clause).collect();
-        (!clauses.is_empty()).then(|| (kind, format!("Archive {}.", clauses.join("; archive "))))
-    };
-    let all = [
-        alarm(AlarmKind::ArchiveBehind, Archive::behind),
-        alarm(AlarmKind::ArchiveGap, Archive::incomplete),
-        alarm(AlarmKind::ArchiveDamaged, Archive::damage),
-        alarm(AlarmKind::ArchivePartial, Archive::partial),
-        alarm(AlarmKind::ArchiveUnverified, Archive::unreadable),
-        alarm(AlarmKind::ArchiveForgotten, Archive::abandoned),
-    ];
-    all.into_iter().flatten()
+        let text = format!("Archive {}.", clauses.join("; archive "));
+        (!clauses.is_empty()).then_some((check.alarm, text))
+    })
 }
 
 /// Rounded up, so that it remains an upper bound.
@@ -170,6 +182,7 @@ mod tests {
             unverified: false,
             holds_nothing: false,
             scope: Default::default(),
+            fingerprint: 0,
         }
     }
 

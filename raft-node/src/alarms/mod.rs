@@ -7,6 +7,7 @@
 //! - `credentials`: tokens and client certificates that expire while they are in use.
 //! - `links`: how current the copies of other sites' logs are.
 //! - `placement`: zones that are down, and groups that lack voters.
+//! - `protection`: what is known against each archive and link, and which services fail.
 //! - `history`: one value a second for each of a few series.
 //! - `leaders`: when groups got new leaders, and how long appends were stalled.
 //! - `schedules`: scheduled records that their logs can't take.
@@ -24,6 +25,7 @@ pub mod history;
 pub mod leaders;
 pub mod links;
 pub mod placement;
+mod protection;
 pub mod rules;
 mod schedules;
 mod service;
@@ -37,7 +39,10 @@ use std::{
 };
 
 use parking_lot::Mutex;
-use quorate_proto::zones::CriticalZones;
+use quorate_proto::{
+    admin::v1::{Protection, ServiceStatus},
+    zones::CriticalZones,
+};
 use quorate_state_machine::{
     clock::Stamp,
     types::{GroupId, LogIndex},
@@ -95,6 +100,8 @@ pub struct Sources {
     pub critical_zones: Box<dyn Fn() -> CriticalZones + Send + Sync>,
     /// Its links to other sites.
     pub links: Box<dyn Fn() -> Vec<Link> + Send + Sync>,
+    /// The services that have reported to it.
+    pub services: Box<dyn Fn() -> Vec<ServiceStatus> + Send + Sync>,
     pub metrics: Arc<Metrics>,
     /// Its Raft log.
     pub log: LogStore,
@@ -145,6 +152,8 @@ pub struct Monitor {
     leaders: Leaders,
     state: Mutex<(Alarms, History)>,
     unproven: Mutex<Unproven>,
+    protections: Mutex<Vec<Protection>>,
+    volume: Mutex<Option<Volume>>,
     commits: Mutex<transactions::Commits>,
 }
 
@@ -158,6 +167,8 @@ impl Monitor {
             leaders: Leaders::default(),
             state: Mutex::default(),
             unproven: Mutex::default(),
+            protections: Mutex::default(),
+            volume: Mutex::default(),
             commits: Mutex::default(),
         });
         let monitor = this.clone();
@@ -191,7 +202,7 @@ impl Monitor {
             let stamps = (this.sources.stamps)();
             FromDisk {
                 volume: Volume::of(&this.sources.data_dir).ok(),
-                archives: archives::on_leader(&this.sources.first, now_ms),
+                archives: archives::known(&this.sources.first, now_ms),
                 links: this.links(),
                 wrong_dates: clocks::of_groups(&stamps),
                 blocked_schedules: schedules::blocked(&stamps),
@@ -203,6 +214,12 @@ impl Monitor {
         let now_ms = self.sources.clock.wall_ms();
         let totals = self.totals();
         let me = self.sources.first.node_id();
+        let link_trouble = self.unproven.lock().alarm(&links, me, runtime::now());
+        let protections = self.assess(&archives, &links);
+        let failing_services =
+            protection::failing_services((self.sources.services)(), &protections);
+        *self.protections.lock() = protections;
+        self.volume.lock().clone_from(&volume);
         let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
         let mut service = self.service(committed);
@@ -240,7 +257,7 @@ impl Monitor {
             login_trouble: (self.sources.login_trouble)(),
             refused_per_s: history.mean_of_last_minute("refused"),
             sync_ms: history.mean_of_last_minute("sync_ms"),
-            archives,
+            archives: if self.sources.first.role() == Role::Leader { archives } else { Vec::new() },
             clocks: clocks::of_node(me, &self.sources.clock)
                 .into_iter()
                 .chain(wrong_dates)
@@ -249,9 +266,18 @@ impl Monitor {
             skipping_links: links::skipped(&links),
             partial_links: links::partial(&links),
             diverged_links: links::diverged(&links),
-            link_trouble: self.unproven.lock().alarm(&links, me, runtime::now()),
+            link_trouble,
+            failing_services,
         };
         alarms.update(now_ms, facts.evaluate());
+    }
+
+    fn assess(&self, archives: &[archives::Archive], links: &[Link]) -> Vec<Protection> {
+        let me = self.sources.first.node_id();
+        let unproven = self.unproven.lock();
+        let of_link =
+            |link: &Link| protection::of_link(link, me, unproven.unknown_ms(link, runtime::now()));
+        archives.iter().map(protection::of_archive).chain(links.iter().map(of_link)).collect()
     }
 
     /// `committed`: the groups' commit indexes at the previous check.
@@ -323,6 +349,18 @@ impl Monitor {
         alarms
             .retain(|alarm| alarm.kind != AlarmKind::NoLeader || !alarm.group.is_some_and(is_led));
         alarms
+    }
+
+    /// The archives and links, as of the last check.
+    #[must_use]
+    pub fn protections(&self) -> Vec<Protection> {
+        self.protections.lock().clone()
+    }
+
+    /// The file system of the data directory, as of the last check. `None`: it couldn't be queried.
+    #[must_use]
+    pub fn volume(&self) -> Option<Volume> {
+        self.volume.lock().clone()
     }
 
     /// This node's links to other sites, as they are now.

@@ -77,6 +77,8 @@ pub struct Facts {
     pub diverged_links: Option<String>,
     /// Which links have just skipped records.
     pub skipping_links: Option<String>,
+    /// Which services are silent, or can't do all of their work.
+    pub failing_services: Option<String>,
     /// The alarms about damaged data.
     pub damage: Vec<(About, String)>,
     /// The alarms about unfit nodes and stalled commits.
@@ -203,6 +205,9 @@ impl Facts {
         found.extend(self.skipping_links.clone().map(|text| (here(AlarmKind::LinkSkipped), text)));
         found.extend(self.partial_links.clone().map(|text| (here(AlarmKind::LinkPartial), text)));
         found.extend(self.diverged_links.clone().map(|text| (here(AlarmKind::LinkDiverged), text)));
+        if let Some(text) = &self.failing_services {
+            found.push((here(AlarmKind::ServiceFailing), text.clone()));
+        }
         found.extend(archives::alarms(&self.archives).map(|(kind, text)| (here(kind), text)));
         found
     }

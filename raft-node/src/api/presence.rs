@@ -7,8 +7,13 @@ use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use quorate_proto::{
-    admin::v1::{ReportServiceRequest, ReportServiceResponse, ServiceReport, ServiceStatus},
-    services::{KEPT_FOR, MAX_NAME_BYTES, MAX_VERSION_BYTES, Service},
+    admin::v1::{
+        ReportServiceRequest, ReportServiceResponse, ServiceReport, ServiceStatus, StatusResponse,
+    },
+    services::{
+        KEPT_FOR, MAX_KIND_BYTES, MAX_NAME_BYTES, MAX_SENTENCE_BYTES, MAX_SHORTFALLS,
+        MAX_VERSION_BYTES, Service, joined,
+    },
 };
 
 use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError};
@@ -30,6 +35,10 @@ impl Entry {
     fn service(&self, now: Instant) -> Service<'_> {
         let heard_ago_ms = now.saturating_duration_since(self.heard).as_millis() as u64;
         Service { report: &self.report, principal: &self.principal, heard_ago_ms }
+    }
+
+    fn is_silent(&self, now: Instant) -> bool {
+        self.is_kept(now) && !self.report.stopped && self.service(now).is_silent()
     }
 
     fn is_kept(&self, now: Instant) -> bool {
@@ -64,7 +73,27 @@ impl Services {
         assert!(entries.len() <= MAX_SERVICES, "a report adds at most one entry");
     }
 
-    pub(super) fn statuses(&self, now: Instant) -> Vec<ServiceStatus> {
+    /// Whether a service has stopped reporting to this node, without saying so.
+    pub(crate) fn has_silent(&self, now: Instant) -> bool {
+        self.0.lock().iter().any(|entry| entry.is_silent(now))
+    }
+
+    /// Forgets the silent services of which `others` know that they run, have stopped or have
+    /// started again.
+    pub(crate) fn forget_outdated(&self, others: &[StatusResponse], now: Instant) {
+        let own = StatusResponse { services: self.statuses(now), ..StatusResponse::default() };
+        let listed = joined(others.iter().chain([&own]));
+        let is_silent_everywhere = |entry: &Entry| {
+            listed.iter().any(|service| {
+                service.is_silent()
+                    && service.principal == entry.principal
+                    && service.report.instance == entry.report.instance
+            })
+        };
+        self.0.lock().retain(|entry| !entry.is_silent(now) || is_silent_everywhere(entry));
+    }
+
+    pub(crate) fn statuses(&self, now: Instant) -> Vec<ServiceStatus> {
         let status = |entry: &Entry| ServiceStatus {
             report: Some(entry.report.clone()),
             principal: entry.principal.clone(),
@@ -90,11 +119,23 @@ fn least_needed(entries: &[Entry]) -> usize {
 }
 
 fn check(report: &ServiceReport) -> Result<(), ApiError> {
-    let texts = [
+    let count = report.shortfalls.len();
+    if count > MAX_SHORTFALLS {
+        let why = format!(
+            "a service can report at most {MAX_SHORTFALLS} shortfalls, not {count}; the report was not recorded"
+        );
+        return Err(ApiError::invalid(why).limited_by("service_shortfalls", MAX_SHORTFALLS as u64));
+    }
+    let mut texts = vec![
         ("name", &report.name, MAX_NAME_BYTES),
         ("host", &report.host, MAX_NAME_BYTES),
         ("version", &report.version, MAX_VERSION_BYTES),
     ];
+    for shortfall in &report.shortfalls {
+        texts.push(("kind", &shortfall.kind, MAX_KIND_BYTES));
+        texts.push(("problem", &shortfall.problem, MAX_SENTENCE_BYTES));
+        texts.push(("action", &shortfall.action, MAX_SENTENCE_BYTES));
+    }
     for (field, text, limit) in texts {
         if text.len() > limit {
             let why = format!(
@@ -163,6 +204,36 @@ mod tests {
         services.record(String::new(), report(1), began);
         assert_eq!(services.statuses(began + Duration::from_secs(3599)).len(), 1);
         assert_eq!(services.statuses(began + Duration::from_secs(3600)), []);
+    }
+
+    #[test]
+    fn a_silent_service_is_forgotten_only_if_another_node_knows_better() {
+        let began = runtime::now();
+        let later = began + Duration::from_secs(60);
+        let stays_silent = |elsewhere: Option<(ServiceReport, Instant)>| {
+            let (here, other) = (Services::default(), Services::default());
+            here.record(String::new(), report(1), began);
+            if let Some((report, heard)) = elsewhere {
+                other.record(String::new(), report, heard);
+            }
+            let answer = StatusResponse { services: other.statuses(later), ..Default::default() };
+            here.forget_outdated(&[answer], later);
+            here.has_silent(later)
+        };
+        assert!(stays_silent(None));
+        assert!(stays_silent(Some((report(1), began))));
+        assert!(!stays_silent(Some((report(1), later))));
+        assert!(!stays_silent(Some((ServiceReport { stopped: true, ..report(1) }, began))));
+    }
+
+    #[test]
+    fn shortfalls_are_limited_in_number_and_length() {
+        let accepts = |count, bytes| {
+            let problem = "x".repeat(bytes);
+            let shortfall = quorate_proto::admin::v1::Shortfall { problem, ..Default::default() };
+            check(&ServiceReport { shortfalls: vec![shortfall; count], ..report(1) }).is_ok()
+        };
+        assert_eq!([accepts(8, 512), accepts(9, 1), accepts(1, 513)], [true, false, false]);
     }
 
     #[test]

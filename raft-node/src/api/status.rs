@@ -66,6 +66,7 @@ impl Admin {
             scrub: Some(context.repair.findings.status()),
             placement: context.replicas.placement().as_deref().cloned(),
             links: super::links::statuses(context)?,
+            protections: self.monitor.as_ref().map(|m| m.protections()).unwrap_or_default(),
             services: context.services.statuses(runtime::now()),
         })
     }

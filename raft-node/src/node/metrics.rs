@@ -65,6 +65,10 @@ impl Collect for NodeVitals {
         for one in self.monitor.links() {
             link(&one, scrape);
         }
+        if let Some(volume) = self.monitor.volume() {
+            scrape.set(Name::DiskFree, &[], volume.free_bytes);
+            scrape.set(Name::DiskSize, &[], volume.total_bytes);
+        }
         log_store(&self.log_store, scrape);
         peers(&self.peer_stats, scrape);
         self.security.collect(scrape);

@@ -280,6 +280,10 @@ fn watch(
                 }
             }
         }),
+        services: Box::new({
+            let context = context.clone();
+            move || context.services.statuses(runtime::now())
+        }),
         metrics: context.metrics.clone(),
         log: log.clone(),
         data_dir: config.data_dir.clone(),

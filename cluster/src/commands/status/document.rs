@@ -15,6 +15,7 @@ use super::{
     is_member, lag,
     links::{self, LinkView},
     problems,
+    protection::{self, ProtectionView},
     services::{self, ServiceView},
 };
 
@@ -29,6 +30,8 @@ pub(super) struct Document<'a> {
     /// Also those of which no replica has answered.
     groups: Vec<GroupSummary>,
     services: Vec<ServiceView<'a>>,
+    /// Each archive and link.
+    protection: Vec<ProtectionView<'a>>,
 }
 
 #[derive(Serialize)]
@@ -147,6 +150,7 @@ impl<'a> Document<'a> {
             nodes: nodes.collect(),
             groups: groups::summaries(answers),
             services: services::views(answers),
+            protection: protection::views(answers),
         }
     }
 }

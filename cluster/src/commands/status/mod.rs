@@ -6,6 +6,7 @@ pub(super) mod groups;
 mod links;
 #[cfg(test)]
 mod placement_tests;
+mod protection;
 mod services;
 mod table;
 
@@ -61,6 +62,7 @@ async fn once(
         before.to_owned()
             + &target::qualify(&nodes)
             + &services::text(&answers, output.color)
+            + &protection::text(&answers, output.color)
             + &target::qualify(&advice)
     })?;
     Ok(if problems.is_empty() { Exit::Ok } else { Exit::Refused })
@@ -77,8 +79,8 @@ fn problems(answers: &[NodeAnswer]) -> Vec<String> {
     }
     if !refused.is_empty() {
         lines.push(format!(
-            "{} of {} nodes don't show you their status: name a certificate (--certificate, --tls-key) or a \
-             token (--token-file) that may observe",
+            "{} of {} nodes answer, but don't show you their status: ask an operator to run this command, or \
+             name a certificate (--certificate, --tls-key) or a token (--token-file) that may observe",
             refused.len(),
             answers.len()
         ));

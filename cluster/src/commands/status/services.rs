@@ -18,6 +18,8 @@ pub(super) struct ServiceView<'a> {
     version: &'a str,
     heard_ago_ms: u64,
     silent: bool,
+    /// What it can't do, in its own words.
+    problems: Vec<&'a str>,
 }
 
 pub(super) fn views(answers: &[NodeAnswer]) -> Vec<ServiceView<'_>> {
@@ -29,6 +31,7 @@ pub(super) fn views(answers: &[NodeAnswer]) -> Vec<ServiceView<'_>> {
         version: &service.report.version,
         heard_ago_ms: service.heard_ago_ms,
         silent: service.is_silent(),
+        problems: service.report.shortfalls.iter().map(|one| one.problem.as_str()).collect(),
     });
     views.collect()
 }
@@ -59,7 +62,8 @@ pub(super) fn text(answers: &[NodeAnswer], color: bool) -> String {
             format!("{heard_ago} ago").into(),
             match service.silent {
                 true => Cell::styled("silent", Style::Bad),
-                false => Cell::styled("running", Style::Good),
+                false if service.problems.is_empty() => Cell::styled("running", Style::Good),
+                false => Cell::styled("impaired", Style::Warn),
             },
         ]);
     }

@@ -19,6 +19,7 @@ use super::{
     history::{History, Size},
     logs::Logs,
     placement::{Placement, is_behind},
+    protection::{Protection, protections},
     services::{Service, services},
     topics::{Gateway, Topics, gateways},
     verdict::{self, Missing, Verdict},
@@ -57,6 +58,7 @@ pub(super) struct Document {
     logs: Logs,
     /// The worst of all nodes that answer.
     links: Vec<Link>,
+    protection: Vec<Protection>,
 }
 
 #[derive(Clone, Debug, Default, Serialize)]
@@ -294,6 +296,10 @@ impl Document {
             cursors: Cursors::of(recent.clone(), size.groups, logs.shown),
             topics: Topics::of(recent.clone(), logs.shown),
             services: services(statuses(answers).map(|(_, status)| status), logs.shown),
+            protection: protections(
+                answers.iter().filter_map(|answer| answer.status.as_ref()),
+                logs.shown,
+            ),
             kafka_gateways: gateways(recent.clone(), logs.shown),
             history: History::of(recent, size),
             alarms,

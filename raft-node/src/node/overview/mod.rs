@@ -6,6 +6,7 @@
 //! - `cursors`: the cursors that lag most.
 //! - `topics`: the topics with their lag, and the Kafka gateways.
 //! - `services`: the gateways, archivers and mirrors.
+//! - `protection`: what is wrong with each archive and link.
 //! - `placement`: which nodes have each group, and the moves.
 //! - `document`: what the page shows, as JSON.
 //!
@@ -16,6 +17,7 @@ mod document;
 mod history;
 mod logs;
 mod placement;
+mod protection;
 mod services;
 mod topics;
 mod verdict;

@@ -274,6 +274,10 @@ table! {
         "Operations waiting for the thread that writes the Raft log";
     LogStoreDisk: Gauge "quorate_log_store_disk" Bytes []
         "Disk space used by the Raft log";
+    DiskFree: Gauge "quorate_disk_free" Bytes []
+        "Free space on the file system of the data directory; absent while the disk hangs";
+    DiskSize: Gauge "quorate_disk_size" Bytes []
+        "Size of the file system of the data directory; absent while the disk hangs";
     LogStoreSegments: Gauge "quorate_log_store_segments" None []
         "Segment files in use by the Raft log";
     LogStoreRecycled: Counter "quorate_log_store_segments_recycled" None []

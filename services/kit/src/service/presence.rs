@@ -1,12 +1,35 @@
 //! Lists a service on the status page and in `quorate status`.
 
+use std::{collections::BTreeMap, sync::Arc};
+
 use futures::future::join_all;
-use quorate_client::{Error, ServiceKind as Listed};
+use parking_lot::Mutex;
+use quorate_client::{Error, ServiceKind as Listed, Shortfall};
 
 use super::{Runtime, Service, ServiceKind, Site};
 use crate::{exit::Failure, options::Global, sdk};
 
+/// What a service can't do at the moment, by kind. Its reports read this.
+pub(super) type Shortfalls = Arc<Mutex<BTreeMap<&'static str, Shortfall>>>;
+
 impl Service {
+    /// Shows in `quorate status` that the service can't do a part of its work, and raises the alarm
+    /// `service_failing`. `kind` is a stable word for programs; the texts are whole sentences. This
+    /// replaces an earlier shortfall of that kind, and lasts until [`Self::clear_shortfall`].
+    pub fn report_shortfall(&self, kind: &'static str, problem: &str, action: &str) {
+        let shortfall = Shortfall {
+            kind: kind.to_owned(),
+            problem: problem.to_owned(),
+            action: action.to_owned(),
+        };
+        self.shortfalls().lock().insert(kind, shortfall);
+    }
+
+    /// Withdraws the shortfall of this kind, if there is one.
+    pub fn clear_shortfall(&self, kind: &'static str) {
+        self.shortfalls().lock().remove(kind);
+    }
+
     /// Lists the service under `name` at the sites in `global`, until the process exits. The reports
     /// have a client of their own, so that they never queue behind the service's work.
     pub fn announce(&self, global: &Global, name: &str) {
@@ -33,7 +56,9 @@ impl Service {
             ServiceKind::Mirror => Listed::Mirror,
         };
         let client = sdk::builder(global).build()?;
-        self.process().presences.lock().push(client.announce(kind, name));
+        let shortfalls = self.shortfalls().clone();
+        let current = move || shortfalls.lock().values().cloned().collect();
+        self.process().presences.lock().push(client.announce_with(kind, name, current));
         Ok(())
     }
 }
