@@ -113,6 +113,17 @@ pub struct Retained {
     pub first_kept_offset: u64,
 }
 
+/// The result of [`Client::preview_retention_and_holds`].
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct RetentionPreview {
+    /// The log, and what would be trimmed at once.
+    pub retained: Retained,
+    /// The further records that are past the limits, and stay only while cursors hold them. `None`
+    /// if the node runs a release before 0.10.0.
+    pub held_records: Option<u64>,
+}
+
 impl Client {
     /// Replaces a log's whole retention with these limits. `None`: the log keeps everything.
     ///
@@ -165,6 +176,19 @@ impl Client {
         self.retention(name, Some((*retention).into()), None, true).await
     }
 
+    /// Like [`Self::preview_retention_policy`], and also counts the records that would be trimmed
+    /// once no cursor holds them.
+    ///
+    /// # Errors
+    /// The same as [`Self::set_retention`].
+    pub async fn preview_retention_and_holds(
+        &self,
+        name: &str,
+        policy: &RetentionPolicy,
+    ) -> Result<RetentionPreview> {
+        self.call_retention(name, Some(*policy), None, true).await
+    }
+
     async fn retention(
         &self,
         name: &str,
@@ -172,6 +196,16 @@ impl Client {
         incarnation: Option<u64>,
         dry_run: bool,
     ) -> Result<Retained> {
+        Ok(self.call_retention(name, policy, incarnation, dry_run).await?.retained)
+    }
+
+    async fn call_retention(
+        &self,
+        name: &str,
+        policy: Option<RetentionPolicy>,
+        incarnation: Option<u64>,
+        dry_run: bool,
+    ) -> Result<RetentionPreview> {
         let retention = policy.map(RetentionPolicy::to_wire);
         let name = name.to_owned();
         let request = wire::SetRetentionRequest { name, retention, incarnation, dry_run };
@@ -182,7 +216,10 @@ impl Client {
         if !dry_run {
             understood(policy, &log)?;
         }
-        Ok(Retained { log, first_kept_offset: answer.first_kept_offset })
+        let first_kept_offset = answer.first_kept_offset;
+        let held_records =
+            answer.first_kept_without_holds.map(|offset| offset.saturating_sub(first_kept_offset));
+        Ok(RetentionPreview { retained: Retained { log, first_kept_offset }, held_records })
     }
 }
 

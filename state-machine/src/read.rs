@@ -165,6 +165,12 @@ impl<V: View> Reader<V> {
         Ok(log)
     }
 
+    /// Whether this log is a partition of a topic.
+    pub fn is_partition(&self, log: Incarnation) -> Result<bool, ViewError> {
+        let Some(row) = self.view.get(&attributes::key(log))? else { return Ok(false) };
+        Ok(crate::topic::is_part(&Attributes::of_row(Some(row))?))
+    }
+
     /// The number of partitions, if this log from the same view is partition 0 of several. Otherwise 0.
     pub fn partitions(&self, log: &LogDescription) -> Result<u32, ViewError> {
         if log.attributes_version == 0 || !crate::topic::is_name(log.name.as_str()) {
@@ -258,6 +264,16 @@ impl<V: View> Reader<V> {
         stamp: Stamp,
     ) -> Result<Option<Offset>, ViewError> {
         crate::retention::apply::preview(&self.view, name.as_str(), retention, stamp)
+    }
+
+    /// Like [`Self::first_kept`], if no cursor held any records.
+    pub fn first_kept_without_holds(
+        &self,
+        name: &LogName,
+        retention: &Retention,
+        stamp: Stamp,
+    ) -> Result<Option<Offset>, ViewError> {
+        crate::retention::apply::preview_without_holds(&self.view, name.as_str(), retention, stamp)
     }
 
     /// Up to `limit` cursors of a log whose names sort after `after`, in order of their names.

@@ -25,15 +25,21 @@ fn limits_are_previewed_set_and_removed() {
 }
 
 #[test]
-fn a_preview_leaves_out_what_a_cursor_keeps() {
+fn a_preview_counts_the_records_that_only_a_hold_keeps() {
     let cluster = Cluster::of(1);
     cluster.quorate_with(&["append", "l", "--create", "--batch-records", "1"], b"a\nb\nc\nd\ne\n");
     cluster.ok(&["cursor", "move", "l", "c", "--to", "1"]);
     cluster.ok(&["cursor", "hold", "l", "c", "--max-bytes", "1MiB"]);
-    let preview = cluster.quorate(&["log", "retention", "l", "--max-records", "2", "--dry-run"]);
-    assert_eq!(text(&preview.stdout), "l: 1 of 5 records would be trimmed: those below offset 1\n");
-    let note = text(&preview.stderr);
-    assert!(note.contains("leaves out the records that the cursor \"c\" holds"), "{note}");
+    let preview = ["log", "retention", "l", "--max-records", "2", "--dry-run"];
+    assert_eq!(
+        cluster.ok(&preview),
+        "l: 1 of 5 records would be trimmed: those below offset 1\n\
+         2 more would be trimmed once no cursor holds them: those below offset 3\n"
+    );
+    assert_eq!(cluster.json(&preview)["held_records"], 2);
+    cluster.ok(&["cursor", "move", "l", "c", "--to", "4"]);
+    let released = cluster.json(&preview);
+    assert_eq!([&released["records_that_go"], &released["held_records"]], [3, 0]);
 }
 
 #[test]

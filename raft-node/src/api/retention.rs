@@ -95,10 +95,9 @@ pub(super) async fn set(
     let incarnation = request.incarnation.map(Incarnation);
     // Linearizable, so that it reports or trims exactly what was acknowledged.
     let before = read::view(context, group, None, deadline).await?;
+    let now = context.replicas.get(group)?.stamps.now();
     let first_kept = match &retention {
-        Some(retention) => {
-            before.state.first_kept(&name, retention, context.replicas.get(group)?.stamps.now())?
-        }
+        Some(retention) => before.state.first_kept(&name, retention, now)?,
         None => None,
     };
     if request.dry_run {
@@ -108,8 +107,17 @@ pub(super) async fn set(
             return Err(ApiError::log_recreated(name.as_str(), asked.0, log.shown().0));
         }
         let first_kept_offset = first_kept.unwrap_or(log.start_offset).0;
-        let log = Some(logs::info(group, &before.state.with_attributes(log)?));
-        return Ok(SetRetentionResponse { log, first_kept_offset, ..Default::default() });
+        let without_holds = match &retention {
+            Some(retention) => before.state.first_kept_without_holds(&name, retention, now)?,
+            None => None,
+        };
+        let without_holds = without_holds.unwrap_or(log.start_offset).0.max(first_kept_offset);
+        return Ok(SetRetentionResponse {
+            log: Some(logs::info(group, &before.state.with_attributes(log)?)),
+            first_kept_offset,
+            first_kept_without_holds: Some(without_holds),
+            ..Default::default()
+        });
     }
     drop(before);
     let command = SetRetention { name, retention, incarnation };
@@ -121,5 +129,6 @@ pub(super) async fn set(
         first_kept_offset,
         position,
         stamp,
+        first_kept_without_holds: None,
     })
 }

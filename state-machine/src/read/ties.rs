@@ -56,7 +56,7 @@ impl<V: View> Reader<V> {
             // After an upgrade or a restore, the cursor still knows where its last dead letter went.
             // The workers of a topic reach a dead-letter log in any group.
             let last_used = match state.dead_letters {
-                Some((_, target)) if stored.is_some() || !self.is_partition(log)? => Some(target),
+                Some((_, target)) if stored.is_some() || !self.has_topic_mark(log)? => Some(target),
                 _ => None,
             };
             let target = stored.and_then(Tie::other).cloned().or(last_used);
@@ -67,7 +67,7 @@ impl<V: View> Reader<V> {
         Ok(ties)
     }
 
-    fn is_partition(&self, log: &LogDescription) -> Result<bool, ViewError> {
+    fn has_topic_mark(&self, log: &LogDescription) -> Result<bool, ViewError> {
         let attributes = self.with_attributes(log.clone())?.attributes.unwrap_or_default();
         Ok(TOPIC_MARKS.iter().any(|mark| attributes.entries().contains_key(*mark)))
     }

@@ -162,9 +162,33 @@ pub(crate) fn preview<V: View>(
     retention: &Retention,
     stamp: Stamp,
 ) -> Result<Option<Offset>, ViewError> {
-    let mut session = Session::open(view)?;
+    let mut session = session_at(view, stamp)?;
     let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
-    // The group's clock moves only with entries, and the last one may be days old.
-    session.advance_clocks(session.group.clock.term_of(stamp), stamp);
     Ok(Some(decide(&session, name, &log, retention, session.now())?.0.start))
+}
+
+/// Like [`preview`], if no cursor held any records.
+pub(crate) fn preview_without_holds<V: View>(
+    view: &V,
+    name: &str,
+    retention: &Retention,
+    stamp: Stamp,
+) -> Result<Option<Offset>, ViewError> {
+    let mut session = session_at(view, stamp)?;
+    let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
+    let time = (session.now(), session.group.ages_in(&log.aging));
+    let first_kept =
+        retention.first_kept(&log, time, |offset| session.batch(name, &log, offset))?;
+    if !retention.trim_acknowledged {
+        return Ok(Some(first_kept));
+    }
+    let acknowledged = cursor::holds::acknowledged_by_all(&session, &log, first_kept)?;
+    Ok(Some(acknowledged.unwrap_or(first_kept)))
+}
+
+/// The group's clock moves only with entries, and the last one may be days old.
+fn session_at<V: View>(view: &V, stamp: Stamp) -> Result<Session<'_, V>, ViewError> {
+    let mut session = Session::open(view)?;
+    session.advance_clocks(session.group.clock.term_of(stamp), stamp);
+    Ok(session)
 }

@@ -890,6 +890,8 @@ const (
 	ErrorReason_ERROR_REASON_FULL_LOG ErrorReason = 7
 	// LOG_FULL: the log trims acknowledged records, and some cursor has yet to acknowledge its oldest.
 	ErrorReason_ERROR_REASON_FULL_QUEUE ErrorReason = 8
+	// LOG_FULL, TABLE_FULL or QUOTA_EXCEEDED: the append alone exceeds the whole limit, so freeing space doesn't help.
+	ErrorReason_ERROR_REASON_NEVER_FITS ErrorReason = 9
 )
 
 // Enum value maps for ErrorReason.
@@ -904,6 +906,7 @@ var (
 		6: "ERROR_REASON_PARTITIONED",
 		7: "ERROR_REASON_FULL_LOG",
 		8: "ERROR_REASON_FULL_QUEUE",
+		9: "ERROR_REASON_NEVER_FITS",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":     0,
@@ -915,6 +918,7 @@ var (
 		"ERROR_REASON_PARTITIONED":     6,
 		"ERROR_REASON_FULL_LOG":        7,
 		"ERROR_REASON_FULL_QUEUE":      8,
+		"ERROR_REASON_NEVER_FITS":      9,
 	}
 )
 
@@ -4183,10 +4187,12 @@ type SetRetentionResponse struct {
 	// The first offset that the limits keep now. Records below it are trimmed within a few seconds.
 	FirstKeptOffset uint64 `protobuf:"varint,2,opt,name=first_kept_offset,json=firstKeptOffset,proto3" json:"first_kept_offset,omitempty"`
 	// Position token, as in AppendResponse. Empty with `dry_run`.
-	Position      []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
-	Stamp         *Stamp `protobuf:"bytes,4,opt,name=stamp,proto3" json:"stamp,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Position []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
+	Stamp    *Stamp `protobuf:"bytes,4,opt,name=stamp,proto3" json:"stamp,omitempty"`
+	// Only with `dry_run`: what `first_kept_offset` would be if no cursor held records. Releases before 0.10.0 don't set it.
+	FirstKeptWithoutHolds *uint64 `protobuf:"varint,5,opt,name=first_kept_without_holds,json=firstKeptWithoutHolds,proto3,oneof" json:"first_kept_without_holds,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *SetRetentionResponse) Reset() {
@@ -4245,6 +4251,13 @@ func (x *SetRetentionResponse) GetStamp() *Stamp {
 		return x.Stamp
 	}
 	return nil
+}
+
+func (x *SetRetentionResponse) GetFirstKeptWithoutHolds() uint64 {
+	if x != nil && x.FirstKeptWithoutHolds != nil {
+		return *x.FirstKeptWithoutHolds
+	}
+	return 0
 }
 
 // A point in a log.
@@ -9856,7 +9869,7 @@ type ErrorDetail struct {
 	// With MISSING_RULE: the principal, and a rule that would allow the call, such as "read:orders".
 	Principal string `protobuf:"bytes,20,opt,name=principal,proto3" json:"principal,omitempty"`
 	Rule      string `protobuf:"bytes,21,opt,name=rule,proto3" json:"rule,omitempty"`
-	// With MISSING_LOG, PARTITIONED, FULL_LOG and FULL_QUEUE: the log's name.
+	// With MISSING_LOG, PARTITIONED and the kind LOG_FULL: the log's name.
 	Log string `protobuf:"bytes,22,opt,name=log,proto3" json:"log,omitempty"`
 	// With PARTITIONED: the number of partitions.
 	Partitions    uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
@@ -10345,12 +10358,14 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRunB\x0e\n" +
-	"\f_incarnation\"\xae\x01\n" +
+	"\f_incarnation\"\x89\x02\n" +
 	"\x14SetRetentionResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12*\n" +
 	"\x11first_kept_offset\x18\x02 \x01(\x04R\x0ffirstKeptOffset\x12\x1a\n" +
 	"\bposition\x18\x03 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x04 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"^\n" +
+	"\x05stamp\x18\x04 \x01(\v2\x11.quorate.v1.StampR\x05stamp\x12<\n" +
+	"\x18first_kept_without_holds\x18\x05 \x01(\x04H\x00R\x15firstKeptWithoutHolds\x88\x01\x01B\x1b\n" +
+	"\x19_first_kept_without_holds\"^\n" +
 	"\vCursorPlace\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12\x18\n" +
 	"\x06oldest\x18\x02 \x01(\bH\x00R\x06oldest\x12\x12\n" +
@@ -10986,7 +11001,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\x9e\x02\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xbb\x02\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_MALFORMED_BATCH\x10\x01\x12\x1c\n" +
@@ -10996,7 +11011,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_REASON_MISSING_LOG\x10\x05\x12\x1c\n" +
 	"\x18ERROR_REASON_PARTITIONED\x10\x06\x12\x19\n" +
 	"\x15ERROR_REASON_FULL_LOG\x10\a\x12\x1b\n" +
-	"\x17ERROR_REASON_FULL_QUEUE\x10\b*\xac\x01\n" +
+	"\x17ERROR_REASON_FULL_QUEUE\x10\b\x12\x1b\n" +
+	"\x17ERROR_REASON_NEVER_FITS\x10\t*\xac\x01\n" +
 	"\x0eArchiveFailure\x12\x1f\n" +
 	"\x1bARCHIVE_FAILURE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eARCHIVE_FAILURE_NOT_CONFIGURED\x10\x01\x12\x1e\n" +
@@ -11428,6 +11444,7 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[40].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[42].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[43].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[44].OneofWrappers = []any{
 		(*CursorPlace_Offset)(nil),
 		(*CursorPlace_Oldest)(nil),

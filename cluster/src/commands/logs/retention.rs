@@ -90,7 +90,7 @@ fn asked(args: &SetRetentionArgs, old: RetentionPolicy) -> Result<RetentionPolic
     Ok(given)
 }
 
-/// Says that a preview doesn't count held records, which the same limits trim later.
+/// For nodes before release 0.10.0, whose previews don't count the held records.
 async fn note_holds(client: &Client, log: &str, output: Output) {
     let holders = match client.cursors(log).await {
         Ok(mut cursors) => {
@@ -128,14 +128,16 @@ pub(super) async fn run(
         output.note(REFUSES_IN_VAIN);
     }
     let new = effective(asked);
-    let Retained { log, first_kept_offset } = match dry_run {
-        true => client.preview_retention_policy(name, &asked).await?,
-        false => client.set_retention_policy(name, new.as_ref(), Some(log.incarnation)).await?,
+    let (Retained { log, first_kept_offset }, held_records) = if *dry_run {
+        let preview = client.preview_retention_and_holds(name, &asked).await?;
+        (preview.retained, preview.held_records)
+    } else {
+        (client.set_retention_policy(name, new.as_ref(), Some(log.incarnation)).await?, None)
     };
     if !dry_run {
         super::tables::note_retention(&log, output);
     }
-    if *dry_run && new.is_some() {
+    if *dry_run && new.is_some() && held_records.is_none() {
         note_holds(client, name, output).await;
     }
     let (go, removed) = (first_kept_offset.saturating_sub(log.start_offset), removed(old, new));
@@ -143,6 +145,7 @@ pub(super) async fn run(
         "log": LogView::of(&log),
         "first_kept_offset": first_kept_offset,
         "records_that_go": go,
+        "held_records": held_records,
         "removed_limits": removed.iter().copied().map(field).collect::<Vec<_>>(),
         "dry_run": dry_run,
     });
@@ -160,6 +163,13 @@ pub(super) async fn run(
                 )
             }
         };
+        if let Some(held) = held_records.filter(|held| *held > 0) {
+            text += &format!(
+                "{} more would be trimmed once no cursor holds them: those below offset {}\n",
+                units::grouped(held),
+                first_kept_offset + held
+            );
+        }
         if !removed.is_empty() {
             let options = removed.iter().map(|limit| option(old.unwrap_or_default(), *limit));
             let verb = if *dry_run { "would remove" } else { "removed" };
