@@ -216,6 +216,7 @@ pub(super) fn begin(start: u64) -> LogCopy {
             table: None,
             attributes: None,
             trimmed_on_request: None,
+            replaces_empty: None,
         }),
         ..step()
     }
@@ -277,6 +278,27 @@ pub(super) fn claim(cursor: &str) -> ClaimRecords {
         compacted: false,
     };
     ClaimRecords { id: id(cursor), ask }
+}
+
+#[test]
+fn a_copy_replaces_only_the_log_that_it_names_and_only_while_that_is_empty() {
+    let replacing = |incarnation| {
+        let mut copy = LogCopy { incarnation: Incarnation(COPY.0 + 1), ..begin(7) };
+        copy.begin.as_mut().unwrap().replaces_empty = Some(incarnation);
+        one(copy)
+    };
+    let mut group = Group::at(FormatLevel::SERVICE);
+    group.ok(one(begin(0)));
+    assert!(matches!(group.run(replacing(COPY)), Err(Refused::LogExists(_))), "it is unfinished");
+    group.ok(one(finish(0, false)));
+    assert!(matches!(group.run(replacing(Incarnation(1))), Err(Refused::LogExists(_))));
+    group.ok(append(None, None));
+    assert!(matches!(group.run(replacing(COPY)), Err(Refused::LogExists(_))), "it has records");
+
+    group.ok(TrimLog { name: name(), before: Offset(2), incarnation: None });
+    assert_eq!(group.ok(replacing(COPY)), Accepted::Copied(Vec::new(), vec![COPY]));
+    assert_eq!(group.ok(replacing(COPY)), Accepted::Copied(Vec::new(), Vec::new()));
+    assert_eq!(group.log().start_offset, Offset(7));
 }
 
 #[test]
@@ -495,6 +517,7 @@ fn reports_replace_each_other_and_are_limited() {
         partial_topics: 0,
         unverified: false,
         holds_nothing: false,
+        fingerprint: 0,
         scope: Default::default(),
     };
     let by = |n: usize, report| ReportArchive {

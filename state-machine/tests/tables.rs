@@ -394,6 +394,7 @@ pub(super) fn restore(name: LogName, complete: bool) -> CopyLogs {
             table,
             attributes: None,
             trimmed_on_request: None,
+            replaces_empty: None,
         }),
         rows: Rows { reset: false, rows, complete },
         batches: vec![copied(4, &[("c", Some("1")), ("b", Some("2"))])],

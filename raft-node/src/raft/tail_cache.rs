@@ -190,7 +190,7 @@ impl TailCache {
                 let parts = match accepted {
                     Accepted::Appended(parts)
                     | Accepted::AccessSet(_, parts)
-                    | Accepted::Copied(parts)
+                    | Accepted::Copied(parts, _)
                     | Accepted::LinkChanged(_, _, parts)
                     | Accepted::Mirrored(Mirrored { batches: parts, .. }) => parts.as_slice(),
                     Accepted::RowsRemoved(removed) => std::slice::from_ref(&removed.deletions),
@@ -231,6 +231,12 @@ impl TailCache {
                         batches.next().expect("apply writes one batch of placeholders");
                         inner.changed(*log);
                         inner.forget(*log);
+                    }
+                    Accepted::Copied(_, replaced) => {
+                        for log in replaced {
+                            inner.changed(*log);
+                            inner.forget(*log);
+                        }
                     }
                     Accepted::Deleted(..) if planted::is("delete_forgets_recent") => {}
                     Accepted::Deleted(log, schedule) => {

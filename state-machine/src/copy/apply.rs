@@ -14,10 +14,10 @@ use crate::{
     command::{CopiedBatch, CopyLogs, FinishCopy, LogCopy},
     cursor, keys,
     limits::MAX_LOGS_PER_GROUP,
-    mirror,
+    logs, mirror,
     outcome::{Appended, Refused},
     producers::{self, Remembered},
-    retention,
+    retention, schedule,
     table::{
         Table,
         append::{Changes, last_records},
@@ -34,6 +34,8 @@ struct Checked<'a> {
     /// Before the steps.
     log: LogMeta,
     is_new: bool,
+    /// The empty log that has the name.
+    replaced: Option<LogMeta>,
     /// Those that the log lacks.
     batches: &'a [CopiedBatch],
 }
@@ -59,7 +61,9 @@ pub(super) fn apply<V: View>(
         all.extend(or_refuse!(check(session, copy, owner)?));
     }
     let new_logs = all.iter().filter(|checked| checked.is_new).count() as u64;
-    if session.group.logs + new_logs > MAX_LOGS_PER_GROUP {
+    let replaced: Vec<_> =
+        all.iter().flat_map(|c| &c.replaced).map(|log| log.incarnation).collect();
+    if session.group.logs + new_logs > MAX_LOGS_PER_GROUP + replaced.len() as u64 {
         return Ok(Done::refused(None, Refused::TooManyLogs { limit: MAX_LOGS_PER_GROUP }));
     }
     if let Some(owner) = owner {
@@ -74,7 +78,7 @@ pub(super) fn apply<V: View>(
     for checked in all {
         write(session, checked, &mut appended)?;
     }
-    Ok(Done::accepted(None, appended))
+    Ok(Done::accepted(None, (appended, replaced)))
 }
 
 /// `None`: the copy is finished already.
@@ -85,7 +89,13 @@ fn check<'a, V: View, T>(
 ) -> Result<Result<Option<Checked<'a>>, Done<T>>, ViewError> {
     let name = || copy.name.clone();
     let invalid = |why| Refused::BadCopy { log: name(), why };
-    let found = session.log(copy.name.as_str())?.cloned();
+    let mut found = session.log(copy.name.as_str())?.cloned();
+    let replaced = found.take_if(|log| may_replace(copy, log));
+    if let Some(log) = &replaced
+        && let Err(refused) = schedule::rules::deleted_with(session, copy.name.as_str())?
+    {
+        return Ok(Err(Done::refused(Some(log), refused)));
+    }
     let is_new = found.is_none();
     let log = match (found, &copy.begin) {
         (Some(log), _) if log.incarnation == copy.incarnation => log,
@@ -157,7 +167,16 @@ fn check<'a, V: View, T>(
     if let Some(refused) = cursor::copy::check(session, copy)? {
         return refuse(refused);
     }
-    Ok(Ok(Some(Checked { copy, log, is_new, batches })))
+    Ok(Ok(Some(Checked { copy, log, is_new, replaced, batches })))
+}
+
+/// Whether the copy asks for the name of this log, and no record or row would be lost with it.
+fn may_replace(copy: &LogCopy, log: &LogMeta) -> bool {
+    let Some(asked) = copy.replaces_empty() else { return false };
+    let is_ordinary = log.copying.is_none() && log.mirroring.copy.is_none();
+    let is_empty = log.records() == 0 && log.table.as_ref().is_none_or(|table| table.keys == 0);
+    let is_asked = log.describe(copy.name.clone()).shown() == asked;
+    is_asked && log.incarnation != copy.incarnation && is_ordinary && is_empty
 }
 
 /// Those of `batches` that the log lacks, and its end after them.
@@ -240,11 +259,14 @@ pub(crate) fn write_batches<V: View>(
 
 fn write<V: View>(
     session: &mut Session<'_, V>,
-    Checked { copy, mut log, is_new, batches }: Checked<'_>,
+    Checked { copy, mut log, is_new, replaced, batches }: Checked<'_>,
     appended: &mut Vec<Appended>,
 ) -> Result<(), ViewError> {
     assert!(log.copying.is_some(), "only an unfinished copy is written to");
     let (name, incarnation) = (copy.name.as_str(), log.incarnation);
+    if let Some(replaced) = &replaced {
+        logs::remove(session, name, replaced)?;
+    }
     if is_new {
         session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));
         session.set_row(keys::copied(incarnation), Some(Bytes::new()));

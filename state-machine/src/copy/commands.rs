@@ -3,29 +3,24 @@
 use bytes::Bytes;
 
 use super::INCARNATIONS;
+pub use super::batch::CopiedBatch;
 use crate::{
     access::{Action, Permission, PrincipalName},
     apply::{Applied, Context, Session},
     attributes::Versioned,
-    batch::Body,
     codec::{
         Input, Malformed, Output, list, put_option, put_read_level, put_sized, put_text,
         put_varint, sized,
     },
     command::{Kinds, Replicated, answer},
     cursor::{Cursor, CursorName},
-    entry::PartHeader,
     level::FormatLevel,
     lineage::Lineage,
     outcome::Appended,
-    producers::Counting,
     retention::Retention,
     schedule,
     table::{Limits, Rows},
-    types::{
-        Batch, Incarnation, LogName, Offset, ProducerId, ReadLevel, Sequence, TimestampMs,
-        WriterEpoch,
-    },
+    types::{Incarnation, LogName, Offset, ReadLevel, TimestampMs, WriterEpoch},
     view::View,
 };
 
@@ -37,7 +32,8 @@ const COPY_KAFKA: u8 = 41;
 /// [`COPY_KAFKA`], with the additional limits after each table. Its records may have their own.
 /// The lineages follow the last log, if there are any.
 const COPY_EXPIRING: u8 = 55;
-/// [`COPY_EXPIRING`], with pages of retries among its cursors, or with a schedule.
+/// [`COPY_EXPIRING`], with pages of retries among its cursors, or with a schedule. Each log that it
+/// begins is followed by the log that it replaces.
 const COPY_RETRIES: u8 = 74;
 
 /// Builds that know only the command's kind can't decode such a form, so no build may.
@@ -81,6 +77,8 @@ pub struct BeginCopy {
     pub attributes: Option<Versioned>,
     /// `None`: its start.
     pub trimmed_on_request: Option<Offset>,
+    /// The log of this name that is deleted in the same step, if it has no records and no rows.
+    pub replaces_empty: Option<Incarnation>,
 }
 
 /// Makes the copy an ordinary log.
@@ -96,80 +94,6 @@ pub struct FinishCopy {
     pub retention: Option<Retention>,
     /// It ends with the original.
     pub lineage: Lineage,
-}
-
-/// A batch with what apply decided about its original.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct CopiedBatch {
-    pub(crate) first_offset: Offset,
-    pub(crate) timestamp: TimestampMs,
-    pub(crate) header: PartHeader,
-    /// Header and batch: the value to store.
-    pub(crate) stored: Bytes,
-}
-
-impl CopiedBatch {
-    /// `producer_epoch` is present if the producer counts records.
-    #[must_use]
-    pub fn new(
-        first_offset: Offset,
-        timestamp: TimestampMs,
-        writer_epoch: Option<WriterEpoch>,
-        producer: Option<(ProducerId, Sequence)>,
-        producer_epoch: Option<u32>,
-        batch: &Batch,
-    ) -> Self {
-        let header = PartHeader {
-            writer_epoch,
-            producer,
-            counting: producer_epoch.map(|epoch| Counting { epoch, may_resume: false }),
-            ..PartHeader::of(batch)
-        };
-        let mut stored = Vec::with_capacity(header.encoded_len() + batch.body.stored_len());
-        header.put(&mut stored);
-        stored.extend_from_slice(batch.body.stored());
-        Self { first_offset, timestamp, header, stored: stored.into() }
-    }
-
-    /// The lowest level of a group that may hold it.
-    pub(crate) fn level(&self) -> FormatLevel {
-        self.header.level()
-    }
-
-    fn stored_len(&self) -> usize {
-        self.stored.len() - self.header.encoded_len()
-    }
-
-    /// The plain size of the batch.
-    pub(crate) fn bytes(&self) -> u64 {
-        self.header.plain_len(self.stored_len()) as u64
-    }
-
-    /// How far its sent size is below its plain size.
-    pub(crate) fn saved_bytes(&self) -> u64 {
-        self.header.saved_bytes(self.stored_len())
-    }
-
-    /// Its records.
-    #[must_use]
-    pub fn body(&self) -> Body {
-        self.header.body(self.stored.slice(self.header.encoded_len()..))
-    }
-
-    /// One past its last record.
-    pub(crate) fn next_offset(&self) -> Offset {
-        Offset(self.first_offset.0.saturating_add(self.header.count.into()))
-    }
-
-    pub(crate) fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let (first_offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
-        let stored = sized(input)?;
-        let (header, at) = PartHeader::parse(stored)?;
-        if at == stored.len() || crc32c::crc32c(&stored[at..]) != header.stored_crc32c() {
-            return Err(Malformed("a batch does not have its checksum"));
-        }
-        Ok(Self { first_offset, timestamp, header, stored: entry.slice_ref(stored) })
-    }
 }
 
 pub(crate) fn put_batches(out: &mut impl Output, batches: &[CopiedBatch]) {
@@ -243,6 +167,7 @@ impl BeginCopy {
             table: None,
             attributes: None,
             trimmed_on_request: None,
+            replaces_empty: None,
         })
     }
 }
@@ -278,6 +203,10 @@ impl LogCopy {
         self.begin.as_ref()?.attributes.as_ref()
     }
 
+    pub(super) fn replaces_empty(&self) -> Option<Incarnation> {
+        self.begin.as_ref()?.replaces_empty
+    }
+
     /// Whether it says anything about the original's history.
     fn has_lineage(&self) -> bool {
         self.begin.as_ref().is_some_and(|begin| begin.trimmed_on_request.is_some())
@@ -305,7 +234,8 @@ impl LogCopy {
 
     /// The lowest level that has all of its forms.
     fn level(&self) -> FormatLevel {
-        let own = if self.cursors.iter().any(|(name, _)| name.is_page()) {
+        let has_pages = self.cursors.iter().any(|(name, _)| name.is_page());
+        let own = if has_pages || self.replaces_empty().is_some() {
             FormatLevel::SERVICE
         } else if self.has_lineage() {
             FormatLevel::SAFEGUARDS
@@ -336,6 +266,9 @@ impl LogCopy {
         if level >= FormatLevel::SAFEGUARDS {
             self.table().iter().for_each(|limits| limits.encode_additions(out));
         }
+        if level >= FormatLevel::SERVICE && self.begin.is_some() {
+            put_option(out, self.replaces_empty().map(|incarnation| incarnation.0));
+        }
     }
 
     fn decode(entry: &Bytes, kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -355,6 +288,9 @@ impl LogCopy {
         }
         if let Some(begin) = &mut begin {
             (begin.table, begin.attributes) = (table, attributes);
+            if kind == COPY_RETRIES {
+                begin.replaces_empty = input.option()?.map(Incarnation);
+            }
         }
         let this = Self { name, incarnation, begin, rows, batches, cursors, finish };
         let highest = match kind {
@@ -370,7 +306,7 @@ impl LogCopy {
     }
 }
 
-answer!(CopyLogs => Copied(batches: Vec<Appended>));
+answer!(CopyLogs => Copied(batches: Vec<Appended>, replaced: Vec<Incarnation>));
 
 impl Replicated for CopyLogs {
     const KINDS: Kinds = &[
@@ -415,7 +351,9 @@ impl Replicated for CopyLogs {
     fn permission(&self) -> Permission<'_> {
         let logs = self.logs.iter().map(|log| Some(log.name.as_str()));
         let schedules = self.logs.iter().filter(|log| log.table().is_some_and(|it| it.schedule));
+        let replacing = self.logs.iter().filter(|log| log.replaces_empty().is_some());
         Permission::all(logs.flat_map(|log| Self::ACTIONS.map(|action| (action, log))))
+            .and(replacing.map(|log| (Action::Delete, Some(log.name.as_str()))))
             .and(schedules.flat_map(|log| schedule::rules::needs(log.name.as_str())))
     }
 

@@ -4,6 +4,7 @@
 //! ever had, and every step names the offset that it expects. So any step may be repeated or arrive late.
 
 pub(crate) mod apply;
+mod batch;
 pub(crate) mod commands;
 
 use std::ops::Range;

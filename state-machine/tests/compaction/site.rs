@@ -182,6 +182,7 @@ impl Site {
             table,
             attributes,
             trimmed_on_request: None,
+            replaces_empty: None,
         };
         let next = self.log().next_offset;
         let finish = FinishCopy {

@@ -42,7 +42,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::Fenced(i, epoch)) => format!("Fenced {} at {epoch}", incarnation(*i)),
         Ok(Accepted::ReadLevelSet(log)) => format!("ReadLevelSet {}", description(log)),
         Ok(Accepted::RetentionSet(log)) => format!("RetentionSet {}", description(log)),
-        Ok(Accepted::Copied(batches)) => format!("Copied {} batches", batches.len()),
+        Ok(Accepted::Copied(batches, _)) => format!("Copied {} batches", batches.len()),
         Ok(Accepted::ArchiveReported(_)) => "ArchiveReported".to_owned(),
         Ok(Accepted::Split(_)) => "Split".to_owned(),
         Ok(Accepted::Noted(count)) => format!("Noted {count}"),

@@ -2,7 +2,8 @@
 
 use std::{
     fs,
-    io::{BufRead, BufReader, Read},
+    io::{BufRead, BufReader, Read, Write},
+    os::{fd::OwnedFd, unix::net::UnixStream},
     path::PathBuf,
     process::Command,
 };
@@ -78,6 +79,34 @@ fn an_interrupted_restore_is_read_only_and_continues_at_the_same_point() {
     ok(&cluster, &format!("{restore} --logs small"));
     assert_ne!(incarnation(), first);
     assert_eq!(read(&cluster, "r/small"), "a later");
+}
+
+#[test]
+fn a_restore_continues_when_a_group_of_the_target_is_split() {
+    let cluster = Cluster::of(1);
+    let logs = ["a", "b", "c", "d", "e", "f", "g", "h"];
+    logs.iter().for_each(|log| append(&cluster, log, log));
+    let restore = format!("{} --prefix r/", archive(&cluster));
+    // With a full stdout, the restore waits between making its plan and carrying it out.
+    let (mut reader, mut stdout) = UnixStream::pair().unwrap();
+    stdout.set_nonblocking(true).unwrap();
+    while stdout.write(&[b' '; 1024]).is_ok() {}
+    stdout.set_nonblocking(false).unwrap();
+    let child = cluster.command(&words(&restore)).stdout(OwnedFd::from(stdout)).spawn();
+    let mut child = Guard(child.unwrap());
+    cluster.wait("the plan's pin", |c| {
+        let mut marks = fs::read_dir(c.path("archive/marks")).unwrap();
+        marks.any(|mark| mark.unwrap().file_name().to_string_lossy().contains(".restoring-"))
+    });
+    ok(&cluster, "group split --until 2");
+
+    std::io::copy(&mut reader, &mut std::io::sink()).unwrap();
+    let mut notes = String::new();
+    child.0.stderr.take().unwrap().read_to_string(&mut notes).unwrap();
+    assert!(child.0.wait().unwrap().success() && notes.contains("was split"), "{notes}");
+    for log in logs {
+        assert_eq!(read(&cluster, &format!("r/{log}")), log);
+    }
 }
 
 #[test]

@@ -148,3 +148,32 @@ fn a_restored_partition_is_shown_without_retention_until_the_printed_command_has
     assert!(!String::from_utf8_lossy(&pasted.stderr).contains("no unit"), "{pasted:?}");
     assert!(!site.ok(&describe).contains("note"), "{pasted:?}");
 }
+
+#[test]
+fn a_restore_takes_the_name_back_from_a_topic_that_a_client_has_created_again() {
+    let site = Site::with_groups(2);
+    add_partitions(&site, "t", 0..3);
+    archive(&site, "t");
+    let by_name = restore(&site, "--logs t");
+    let recreate = |partitions: u32| {
+        site.ok(&words("topic delete t --yes"));
+        site.ok(&words(&format!("topic create t --partitions {partitions}")));
+    };
+    recreate(4);
+    has(&site.fails(&words(&by_name), 1), "stop the clients");
+    recreate(2);
+    has(&site.ok(&words(&by_name)), "It has no records, and is replaced");
+    assert!(is_whole(&site, "t", 3));
+
+    recreate(1);
+    fill(&site, "t");
+    let refusal = site.fails(&words(&by_name), 1);
+    site.paste_ok(command_in(&refusal, "quorate fence", "`"));
+    assert!(!site.quorate_with(&["append", "t"], b"late").status.success());
+    site.fails(&words(&by_name), 1);
+    assert_eq!(site.paste_ok(command_in(&refusal, "quorate read", "`")).lines().count(), 1);
+    site.paste_ok(&command_in(&refusal, "quorate log trim", "`").replace("OFFSET", "1"));
+    site.ok(&words(&by_name));
+    assert!(is_whole(&site, "t", 3));
+    fill(&site, "t");
+}

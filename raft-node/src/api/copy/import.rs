@@ -245,6 +245,7 @@ fn begin(wire: wire::BeginCopy) -> Result<BeginCopy, ApiError> {
         table: wire.table.map(tables::limits_of).transpose()?,
         attributes: wire.attributes.map(attributes::copied).transpose()?,
         trimmed_on_request: wire.trimmed_on_request.map(Offset),
+        replaces_empty: wire.replaces_empty.map(Incarnation),
     })
 }
 

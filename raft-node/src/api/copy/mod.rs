@@ -107,6 +107,9 @@ impl Needs for wire::CopyRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
         for log in &self.logs {
             needs.extend(CopyLogs::ACTIONS.map(|action| (action, Some(log.name.as_str()))));
+            if log.begin.as_ref().is_some_and(|begin| begin.replaces_empty.is_some()) {
+                needs.push((Action::Delete, Some(log.name.as_str())));
+            }
         }
         let mirrored = self.mirror.iter().flat_map(|mirror| &mirror.logs);
         // A link selects a schedule with its target, so apply decides about such names.

@@ -13,6 +13,7 @@
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
 //! | `group` | one group that is restored in place |
 //! | `topics` | the partitions that are taken, and those that will be missing |
+//! | `recreated` | the topics that running clients have created again |
 //! | `defaults` | the defaults for topics |
 //! | `schedules` | their new names, and the scheduled records that are overdue |
 //! | `transactions` | the Kafka transactions that may be torn |
@@ -43,6 +44,7 @@ mod plan;
 mod point;
 mod principals;
 mod reads;
+mod recreated;
 mod schedules;
 mod show;
 mod survivors;
@@ -123,6 +125,8 @@ impl Run<'_> {
         }
         // Damage that shows only while writing leads to a second plan, which works around it.
         let mut has_met_damage = false;
+        // So does each split of the target. This is its number of groups before the last one.
+        let mut groups_before_split = None;
         loop {
             let target =
                 Target::inspect(global, args, lost.as_ref().map(|group| group.number)).await?;
@@ -144,7 +148,11 @@ impl Run<'_> {
                 damage::refuse_losses(&plan).await?;
             }
             let writes = !plan.is_repeated || args.principals;
-            if !args.yes && writes && (!has_met_damage || args.skip_damaged) {
+            let is_new_plan = match has_met_damage {
+                true => args.skip_damaged,
+                false => groups_before_split.is_none(),
+            };
+            if !args.yes && writes && is_new_plan {
                 confirm(show::question(&plan)).await?;
             }
             self.is_unfinished = true;
@@ -162,6 +170,12 @@ impl Run<'_> {
                 Err(stopped) if stopped.is_damage && !has_met_damage => {
                     output.note(&format!("warning: {}; checking the rest", stopped.failure.what));
                     has_met_damage = true;
+                }
+                Err(stopped)
+                    if stopped.is_split && groups_before_split < Some(target.layout.groups()) =>
+                {
+                    output.note("A group of the target was split. Continuing with its new groups.");
+                    groups_before_split = Some(target.layout.groups());
                 }
                 Err(stopped) => return Err(stopped.failure),
             }

@@ -167,12 +167,7 @@ pub(super) fn compare(
                 && taken(log).is_some_and(|other| other.created_ms != log.info.created_ms)
         });
         if let Some(log) = recreated {
-            advice += &format!(
-                ". The target's {} is not the archived topic: a running Kafka client creates a \
-                 missing one at once. To get the name back, stop the clients, save the new records, \
-                 delete the new topic, and repeat this command",
-                log.name
-            );
+            advice += &format!(". {}", super::recreated::advice(&log.name));
         }
         return Err(Failure::refused(format!(
             "the target already has {}; nothing was written",

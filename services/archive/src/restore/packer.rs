@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use futures::future::try_join_all;
-use quorate_client::{Client, Result, copy::Copier};
+use quorate_client::{Client, Error, ErrorKind, Result, copy::Copier};
 use quorate_proto::{
     copy::v1::{CopyRequest, LogCopy},
     route::Layout,
@@ -30,6 +30,8 @@ pub(super) struct Packer<'a> {
     label: Label,
     lanes: BTreeMap<u32, Lane>,
     unflushed_bytes: usize,
+    /// A request has failed because its logs are in different groups since a split.
+    pub has_met_split: bool,
 }
 
 /// The stream to one group, and its next request.
@@ -43,7 +45,14 @@ struct Lane {
 
 impl<'a> Packer<'a> {
     pub fn new(client: &'a Client, layout: Layout, label: Label) -> Self {
-        Self { client, layout, label, lanes: BTreeMap::new(), unflushed_bytes: 0 }
+        Self {
+            client,
+            layout,
+            label,
+            lanes: BTreeMap::new(),
+            unflushed_bytes: 0,
+            has_met_split: false,
+        }
     }
 
     /// Returns the part of a request to which the caller adds a step of this size. A log's steps must be
@@ -60,7 +69,7 @@ impl<'a> Packer<'a> {
         });
         let bytes = step_bytes + FRAMING_BYTES;
         if lane.bytes + bytes > REQUEST_BYTES || lane.logs.len() >= REQUEST_LOGS {
-            lane.send().await?;
+            lane.send().await.inspect_err(|error| self.has_met_split |= is_split(error))?;
         }
         lane.bytes += bytes;
         self.unflushed_bytes += bytes;
@@ -79,10 +88,15 @@ impl<'a> Packer<'a> {
 
     /// Returns when every step has taken effect.
     pub async fn flush(&mut self) -> Result<()> {
-        try_join_all(self.lanes.values_mut().map(Lane::flush)).await?;
+        let flushed = try_join_all(self.lanes.values_mut().map(Lane::flush)).await;
+        flushed.inspect_err(|error| self.has_met_split |= is_split(error))?;
         self.unflushed_bytes = 0;
         Ok(())
     }
+}
+
+fn is_split(error: &Error) -> bool {
+    error.kind() == ErrorKind::CrossGroup
 }
 
 impl Lane {

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use quorate_archive::Archive;
 use quorate_client::{LogInfo, topic::Defaults};
-use quorate_kit::{exit::Failure, options::Global, shell};
+use quorate_kit::{access, exit::Failure, options::Global, shell};
 use quorate_proto::{
     admin::v1::Principal,
     copy::v1::CursorState,
@@ -18,7 +18,7 @@ use super::{
     label::{self, Label},
     large, names,
     parts::{Kind, Part},
-    schedules,
+    recreated, schedules,
     survivors::Survivors,
     target::Target,
     topics,
@@ -81,6 +81,8 @@ pub(super) struct Log {
     pub unconfirmed_from: Option<u64>,
     /// A trim that may never have been committed has removed these records.
     pub unconfirmed_trim: Option<Range<u64>>,
+    /// The incarnation of the target's empty log that has its name.
+    pub replaces: Option<u64>,
     pub stage: Stage,
 }
 
@@ -116,6 +118,7 @@ impl Log {
             lacks_rows: info.table.is_some_and(|table| table.incomplete),
             unconfirmed_from: None,
             unconfirmed_trim: None,
+            replaces: None,
             stage: Stage::New,
             info,
         }
@@ -229,11 +232,12 @@ impl Plan {
             }
         }
         let is_repeated = earlier.is_none() && fit::recognize_finished(&mut logs, &target.logs);
+        let existing = recreated::replace_empty(&mut logs, target, &mut notes);
         if !is_repeated {
-            topics::check_not_displaced(&logs, &target.logs)?;
-            topics::skip_surviving(&mut logs, &target.logs, &label, &mut notes)?;
+            topics::check_not_displaced(&logs, &existing)?;
+            topics::skip_surviving(&mut logs, &existing, &label, &mut notes)?;
             // The target may have everything but a partition that this round lacks too.
-            names::compare(&mut logs, &target.logs, &label, &mut notes).map_err(|failure| {
+            names::compare(&mut logs, &existing, &label, &mut notes).map_err(|failure| {
                 let advice = gaps.iter().chain(&failure.advice).cloned().collect::<Vec<_>>();
                 failure.advise(advice.join("; "))
             })?;
@@ -242,7 +246,7 @@ impl Plan {
         if earlier.is_some() && args.skip_damaged {
             notes.push("losses that an earlier run has already passed are not listed again".into());
         }
-        let incomplete = topics::incomplete(&logs, &target.logs, &mut notes);
+        let incomplete = topics::incomplete(&logs, &existing, &mut notes);
         notes.extend(if incomplete == all {
             gaps
         } else {
@@ -265,6 +269,10 @@ impl Plan {
                          may not read their rules; add them with quorate access add",
                     ));
                 }
+            }
+            if !args.selects("*") {
+                principals =
+                    principals.into_iter().filter_map(|it| needed_for(it, &logs)).collect();
             }
             if !principals.is_empty() && !args.survivors.is_empty() {
                 notes.push(
@@ -313,6 +321,25 @@ impl Plan {
     pub fn bytes(&self) -> u64 {
         self.logs.iter().map(|log| log.bytes).sum()
     }
+}
+
+/// What a restore of only these logs carries of a principal. Its certificates stay revoked in any case, because the
+/// target may trust their authority.
+fn needed_for(principal: Principal, logs: &[Log]) -> Option<Principal> {
+    if uses_any(&principal, logs) {
+        return Some(principal);
+    }
+    let Principal { name, revoked_certificates, .. } = principal;
+    let has_revocations = !revoked_certificates.is_empty();
+    has_revocations.then(|| Principal { name, revoked_certificates, ..Principal::default() })
+}
+
+/// Whether this is an application that reads or writes one of the logs.
+fn uses_any(principal: &Principal, logs: &[Log]) -> bool {
+    let uses = |log: &Log| {
+        ["view", "append"].iter().any(|action| access::may(principal, action, &log.info.name))
+    };
+    !access::is_operator(principal) && logs.iter().any(uses)
 }
 
 /// A note for each topic, with the round that has its missing partitions.

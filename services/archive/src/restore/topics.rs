@@ -20,7 +20,7 @@ pub(super) fn id_of(log: &LogInfo) -> Option<&str> {
     Mark::of(log).map(|mark| mark.id).or_else(|| topics::attribute(log, topics::ID))
 }
 
-fn topic_of(log: &LogInfo) -> &str {
+pub(super) fn topic_of(log: &LogInfo) -> &str {
     Mark::of(log).map_or(log.name.as_str(), |mark| mark.topic)
 }
 

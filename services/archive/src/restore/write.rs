@@ -48,6 +48,8 @@ pub(super) struct Stopped {
     pub failure: Failure,
     /// The archive lacks something that the plan has counted on.
     pub is_damage: bool,
+    /// A group of the target was split since the plan was made.
+    pub is_split: bool,
 }
 
 struct Writer<'a> {
@@ -98,7 +100,8 @@ pub(super) async fn run(plan: &Plan, target: &Target, output: Output) -> Result<
         has_met_damage: false,
     };
     if let Err(failure) = writer.write(plan).await {
-        return Err(Stopped { failure, is_damage: writer.has_met_damage });
+        let is_split = writer.packer.has_met_split;
+        return Err(Stopped { failure, is_damage: writer.has_met_damage, is_split });
     }
     let unfinished = plan.logs.iter().filter(|log| log.stage != Stage::Finished);
     writer.copied.bytes += unfinished.filter_map(|log| Some(log.info.table?.bytes)).sum::<u64>();
@@ -138,12 +141,13 @@ impl Writer<'_> {
                 table: table_limits(log),
                 attributes: log.info.attributes.clone(),
                 trimmed_on_request: Some(log.trimmed_on_request.min(log.offsets.start)),
+                replaces_empty: log.replaces,
             };
             let part =
-                self.packer.reserve(&log.name, begin.encoded_len()).await.map_err(refused)?;
+                self.packer.reserve(&log.name, begin.encoded_len()).await.map_err(not_begun)?;
             part.begin = Some(begin);
         }
-        self.packer.flush().await.map_err(refused)
+        self.packer.flush().await.map_err(not_begun)
     }
 
     async fn add_placeholders(&mut self, logs: &[Log], pass: &Pass) -> Result<(), Failure> {
@@ -334,6 +338,15 @@ fn table_limits(log: &Log) -> Option<TableLimits> {
 fn lacking(log: &Log, offset: u64) -> Failure {
     let name = &log.info.name;
     plan::cannot_continue(Failure::refused(format!("the source lacks offset {offset} of {name}")))
+}
+
+/// The next plan replaces a topic that a client has created meanwhile, or says how to empty it.
+fn not_begun(error: quorate_client::Error) -> Failure {
+    if error.kind() != ErrorKind::LogExists {
+        return refused(error);
+    }
+    let what = format!("a client has used a name since the plan was made: {}", error.message());
+    unfinished(Failure::refused(what))
 }
 
 /// The target has failed.
