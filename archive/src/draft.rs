@@ -18,7 +18,8 @@ use self::delta::{Past, add_log};
 use crate::{
     Committed, Error, Outcome, Result, Writer, codec, forks,
     format::{Block, Header, LogDelta, MissingGroup, Principals, Round, StoredRows},
-    packer::{Address, Packer, Source},
+    packer::{Address, Packer, RowsOrigin, Source},
+    uploads,
 };
 
 /// The next round of a [`Writer`]. Dropping it abandons the round.
@@ -54,6 +55,10 @@ struct Changed {
     records: u64,
     /// While a table's rows arrive: the offsets that the next one may have.
     row_offsets: Option<Range<u64>>,
+    /// The table's first rows, which an interrupted attempt has stored.
+    resumed_rows: Vec<Block>,
+    /// The rows below this offset are stored or packed.
+    rows_end: u64,
 }
 
 impl Changed {
@@ -69,7 +74,8 @@ impl Changed {
         }
         if rows.complete {
             let to_offset = self.row_offsets.take().ok_or_else(misplaced)?.end;
-            self.delta.rows = Some(StoredRows { to_offset, blocks: Vec::new() });
+            self.delta.rows =
+                Some(StoredRows { to_offset, blocks: std::mem::take(&mut self.resumed_rows) });
         }
         Ok(())
     }
@@ -174,7 +180,7 @@ impl<'a> Draft<'a> {
             return Err(bad_cut(format!("group {group} is unknown, or its cut has ended")));
         }
         for change in response.changes {
-            self.add_change(change).await?;
+            self.add_change(change, response.history).await?;
         }
         if let (Some(end), Some(last)) =
             (&response.end, self.writer.point().header().positions.get(group))
@@ -191,7 +197,7 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
-    async fn add_change(&mut self, change: LogChange) -> Result<()> {
+    async fn add_change(&mut self, change: LogChange, history: Option<HistoryPoint>) -> Result<()> {
         let LogChange { name, incarnation, batches, .. } = change;
         // Older nodes export excluded logs too.
         if self.writer.archive.manifest().excludes(&name) {
@@ -227,6 +233,13 @@ impl<'a> Draft<'a> {
         log.delta.deleted_cursors.extend(change.deleted_cursors);
         let rows = change.rows.unwrap_or_default();
         log.add_rows(&name, &rows)?;
+        let mut rows = rows.rows;
+        let from_offset = log.rows_end;
+        // Nodes before release 0.10.0 send the resumed rows again.
+        rows.retain(|row| row.offset >= from_offset);
+        log.rows_end = rows.last().map_or(from_offset, |row| row.offset + 1);
+        let changed_from = log.delta.info().map_or(0, uploads::rows::changed_from);
+        let origin = RowsOrigin { from_offset, changed_from, history };
         let start_offset = log.delta.info().map_or(0, |info| info.start_offset);
         for batch in &batches {
             let (offset, end) = (batch.first_offset, codec::end_of(batch));
@@ -243,7 +256,8 @@ impl<'a> Draft<'a> {
             log.records += u64::from(batch.count);
             self.records += u64::from(batch.count);
         }
-        self.packer.add(Source { name: &name, incarnation, start_offset }, rows.rows, batches).await
+        let source = Source { name: &name, incarnation, start_offset, rows: origin };
+        self.packer.add(source, rows, batches).await
     }
 
     fn add_state(
@@ -268,6 +282,7 @@ impl<'a> Draft<'a> {
             return Err(Error::Rewound { problem });
         }
         let next_offset = archived.max(info.start_offset);
+        let resumed_rows = self.writer.uploads.rows(info, next_offset);
         let first_offset = known.map_or(0, |log| log.first_offset);
         let delta = LogDelta { state: Some(state), first_offset, ..LogDelta::default() };
         self.logs.insert(
@@ -280,6 +295,8 @@ impl<'a> Draft<'a> {
                 blocks,
                 records: 0,
                 row_offsets: None,
+                rows_end: resumed_rows.last().map_or(0, |block| block.next_offset),
+                resumed_rows,
             },
         );
         Ok(())

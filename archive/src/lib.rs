@@ -65,7 +65,7 @@ pub use crate::{
     lookup::{Answer, Lookup},
     point::{Log, Point},
     salvage::{Salvaged, Survey},
-    store::{Store, StoreOptions},
+    store::{Fingerprint, Store, StoreOptions},
     verify::{Step, Verifier},
     writer::{Committed, Outcome, Writer},
 };

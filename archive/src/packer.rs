@@ -5,12 +5,15 @@ use std::{collections::VecDeque, mem};
 
 use futures::future::RemoteHandle;
 use prost::Message;
-use quorate_proto::v1::{Row, StoredBatch};
+use quorate_proto::{
+    copy::v1::HistoryPoint,
+    v1::{Row, StoredBatch},
+};
 
 use crate::{
     Error, Result, Store,
     codec::{self, MAX_DATA_BYTES},
-    format::{Batches, Block, Upload, UploadedBlock},
+    format::{Batches, Block, Upload, UploadedBlock, UploadedRows},
     layout, task, uploads,
 };
 
@@ -24,6 +27,15 @@ pub(crate) struct Source<'a> {
     pub(crate) name: &'a str,
     pub(crate) incarnation: u64,
     pub(crate) start_offset: u64,
+    pub(crate) rows: RowsOrigin,
+}
+
+/// What a later attempt needs to know about a table's next rows. The fields are those of [`UploadedRows`].
+#[derive(Clone, Copy, Default)]
+pub(crate) struct RowsOrigin {
+    pub(crate) from_offset: u64,
+    pub(crate) changed_from: u64,
+    pub(crate) history: Option<HistoryPoint>,
 }
 
 /// A block, and what a note of its upload says about its log.
@@ -31,16 +43,21 @@ pub(crate) struct Address {
     pub(crate) log: String,
     incarnation: u64,
     begins_log: bool,
+    rows: RowsOrigin,
     pub(crate) block: Block,
 }
 
 impl Address {
-    fn noted(&self) -> UploadedBlock {
-        UploadedBlock {
-            log: self.log.clone(),
-            incarnation: self.incarnation,
-            block: Some(self.block.clone()),
-            begins_log: self.begins_log,
+    fn add_to(&self, note: &mut Upload) {
+        let Self { incarnation, begins_log, .. } = *self;
+        let RowsOrigin { from_offset, changed_from, history } = self.rows;
+        let log = self.log.clone();
+        let block = Some(self.block.clone());
+        if self.block.has_rows {
+            let rows = UploadedRows { log, incarnation, block, from_offset, changed_from, history };
+            note.rows.push(rows);
+        } else {
+            note.blocks.push(UploadedBlock { log, incarnation, block, begins_log });
         }
     }
 }
@@ -76,12 +93,14 @@ impl Packer {
     /// Adds sorted rows and consecutive batches of a log. Waits while the uploads are behind.
     pub(crate) async fn add(
         &mut self,
-        log: Source<'_>,
+        mut log: Source<'_>,
         rows: Vec<Row>,
         batches: Vec<StoredBatch>,
     ) -> Result<()> {
         for rows in split(rows) {
+            let end = rows.last().expect("no block is empty").offset + 1;
             self.add_block(log, Batches { rows, ..Batches::default() }).await?;
+            log.rows.from_offset = end;
         }
         for batches in split(batches) {
             self.add_block(log, Batches { batches, ..Batches::default() }).await?;
@@ -107,6 +126,7 @@ impl Packer {
             incarnation: log.incarnation,
             begins_log: block.first_offset <= log.start_offset
                 && log.start_offset < block.next_offset,
+            rows: log.rows,
             block: Block { part: self.part, ..block },
         };
         self.filling.push((address, raw));
@@ -124,8 +144,9 @@ impl Packer {
             // The name determines the content, so overwriting is harmless, and can be retried.
             store.put(&name, object.into()).await?;
             if is_resumable {
-                let blocks = addresses.iter().map(Address::noted).collect();
-                uploads::save(&store, chain, Upload { blocks }).await?;
+                let mut note = Upload::default();
+                addresses.iter().for_each(|address| address.add_to(&mut note));
+                uploads::save(&store, chain, note).await?;
             }
             Ok::<_, Error>(addresses)
         }));

@@ -3,8 +3,10 @@
 mod bucket;
 pub(crate) mod credentials;
 pub(crate) mod failure;
+mod fingerprint;
 mod http;
 mod location;
+mod owner;
 mod private;
 mod rotation;
 
@@ -23,6 +25,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, future::join_all};
 use object_store::{ObjectStore, ObjectStoreExt, PutMode, path::Path};
 
+pub use self::fingerprint::Fingerprint;
 use crate::{Error, Result, layout};
 
 /// The pauses before a creation that has collided with another request is repeated.
@@ -116,7 +119,13 @@ impl Store {
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>> {
         let path = Path::from(name);
-        self.optional(async { self.objects.get(&path).await?.bytes().await }.await)
+        match self.optional(async { self.objects.get(&path).await?.bytes().await }.await) {
+            // In a folder, a single file can have the wrong owner.
+            Err(Error::Denied { location, detail }) if self.folder.is_some() => {
+                Err(Error::Denied { location, detail: format!("{name}: {detail}") })
+            }
+            result => result,
+        }
     }
 
     /// As much of the range as the object has.
@@ -150,11 +159,23 @@ impl Store {
         prepared.map_err(|error| failure::classify(&self.location, &error))
     }
 
+    /// The object is stored even if this fails, as it does on a file system without owners.
+    async fn hand_over(&self, name: &str) {
+        let Some(folder) = self.folder.clone().filter(|_| owner::is_root()) else { return };
+        let object = name.to_owned();
+        if let Err(error) = crate::task::blocking(move || owner::hand_over(&folder, &object)).await
+        {
+            tracing::warn!(%error, object = name, "can't give a file to the owner of the archive");
+        }
+    }
+
     /// Uploads with a SHA-256 checksum, which the signature needs anyway, or else with MD5.
     async fn put_as(&self, name: &str, bytes: Bytes, mode: PutMode) -> object_store::Result<()> {
         let path = Path::from(name);
         let Some(basic) = &self.basic else {
-            return self.objects.put_opts(&path, bytes.into(), mode.into()).await.map(drop);
+            self.objects.put_opts(&path, bytes.into(), mode.into()).await?;
+            self.hand_over(name).await;
+            return Ok(());
         };
         if !self.needs_md5.load(Ordering::Relaxed) {
             match self.objects.put_opts(&path, bytes.clone().into(), mode.clone().into()).await {

@@ -2,7 +2,7 @@
 //! one creation succeeds.
 
 use quorate_proto::{
-    copy::v1::KnownLog,
+    copy::v1::{HistoryPoint, KnownLog},
     route::{self, Layout},
     v1::LogInfo,
 };
@@ -136,6 +136,15 @@ impl Writer {
             self.uploads = Uploads::load(&self.archive, self.chain()).await?;
         }
         Ok(self.uploads.raw_bytes())
+    }
+
+    /// The points that the groups must have passed, for the exports to continue what is stored.
+    #[must_use]
+    pub fn history(&self) -> Vec<HistoryPoint> {
+        match self.point.header() {
+            Header { round: 0, .. } => self.uploads.history(),
+            last => last.history.clone(),
+        }
     }
 
     /// When the last committed or idle round with all groups was requested.

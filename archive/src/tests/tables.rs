@@ -10,6 +10,7 @@ use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::{
     cluster::{Cluster, fold, rows_of},
+    faulty_store::Fault,
     *,
 };
 use crate::{Error, LogBatches, Outcome, layout};
@@ -124,6 +125,33 @@ async fn rows_that_were_stored_late_hide_no_archived_record() {
     let blocks: Vec<LogBatches> = archive.rows(writer.point(), tables).try_collect().await.unwrap();
     let rows = blocks.iter().flat_map(|block| &block.rows);
     assert_eq!(rows.map(|row| row.offset).collect::<Vec<_>>(), [0, 1, 2, 3]);
+}
+
+#[tokio::test]
+async fn an_interrupted_first_copy_keeps_its_rows_while_their_changes_are_in_the_log() {
+    const ROW_BYTES: usize = 3 << 20;
+    // The first data object has five of the seven rows. The deletion of the first is at offset 7.
+    for (start, copied_again) in [(7, 2), (8, 6)] {
+        let (objects, archive, mut writer) = in_memory().await;
+        let mut cluster = Cluster::default();
+        (0..7).for_each(|n| cluster.write("t", vec![put(&n.to_string(), vec![n; ROW_BYTES])]));
+        cluster.trim("t", 7, false);
+        *objects.fault.lock() = Some(Fault::Refuses("rounds"));
+        cluster.round(&mut writer).await.unwrap_err();
+        *objects.fault.lock() = None;
+        cluster.write("t", vec![Record { deleted: true, ..put("0", "") }]);
+        cluster.write("t", vec![put("new", "1")]);
+        cluster.trim("t", start, false);
+
+        let mut writer = Writer::open(&archive, 1).await.unwrap();
+        assert_eq!(writer.resume().await.unwrap() / ROW_BYTES as u64, 5);
+        let known = &writer.known(group_of("t", GROUPS), None)[0];
+        assert_eq!((known.rows_copied, known.rows_changed_from), (5, Some(7)));
+        assert_eq!(cluster.commit(&mut writer).await.raw_bytes / ROW_BYTES as u64, copied_again);
+        let rows = restored(&archive, writer.point(), "t", start).await;
+        assert!(rows == Ok(cluster.logs["t"].rows()), "the log starts at {start}");
+        assert_eq!(verify(&archive, 1).await, []);
+    }
 }
 
 #[tokio::test]

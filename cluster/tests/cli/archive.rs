@@ -3,6 +3,7 @@
 mod continuity;
 mod coverage;
 mod lost_batch;
+mod protection;
 mod stores;
 
 use std::{

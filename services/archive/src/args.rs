@@ -85,7 +85,8 @@ pub(crate) struct AdoptArgs {
     quorate archive run --archive ./backup --once\n  \
     quorate archive run --archive s3://backups/prod --keep 30d\n  \
     quorate archive run --archive s3://backups/orders --logs 'orders/*' --s3-credentials keys.ini\n\n\
-    The archive is created if the folder or prefix is empty. On each log with retention, a cursor \
+    The archive is created if the folder or prefix is empty, unless the disk with the cluster's \
+    archive seems not to be mounted there. On each log with retention, a cursor \
     holds the records that are not archived yet. These holds stay when the command ends, until \
     quorate archive forget removes them.\n\n\
     The archiver waits for a store or a cluster that is down; with --once it fails instead. It \
@@ -114,6 +115,9 @@ pub(crate) struct RunArgs {
     /// Needs the permission access
     #[arg(long, env = "QUORATE_ARCHIVE_TOKENS", value_parser = BoolishValueParser::new())]
     pub tokens: bool,
+    /// Leave out the principals' rules, as an archiver that may not read them has to
+    #[arg(long, env = "QUORATE_ARCHIVE_NO_PRINCIPALS", value_parser = BoolishValueParser::new())]
+    pub no_principals: bool,
     /// Time between rounds
     #[arg(long, value_name = "TIME", env = "QUORATE_ARCHIVE_EVERY")]
     #[arg(value_parser = parse_every, default_value = "5s")]
@@ -126,6 +130,9 @@ pub(crate) struct RunArgs {
     #[arg(long, value_name = "SIZE", env = "QUORATE_ARCHIVE_HOLD_BYTES")]
     #[arg(value_parser = units::parse_bytes_or_zero, default_value = "10GiB")]
     pub hold_bytes: u64,
+    /// Begin an archive although the cluster's archive at this path was on another disk or machine
+    #[arg(long)]
+    pub new_archive: bool,
     /// Accept a store that can't create an object only if it is absent. You must then make sure
     /// that only one archiver runs
     #[arg(long, env = "QUORATE_ARCHIVE_SINGLE_WRITER", value_parser = BoolishValueParser::new())]

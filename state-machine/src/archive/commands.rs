@@ -1,6 +1,6 @@
 //! The commands about archives.
 
-use super::{FORM, FORM_LONG, Patterns, Report, row, scope};
+use super::{FORM, FORM_FINGERPRINT, FORM_LONG, Patterns, Report, row, scope};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -20,6 +20,8 @@ const REPORT: u8 = 28;
 const SET_READS: u8 = 29;
 /// [`REPORT`], with a scope and the long form of a report.
 const REPORT_LONG: u8 = 63;
+/// [`REPORT_LONG`], with a report that has a fingerprint.
+const REPORT_FINGERPRINT: u8 = 80;
 
 /// Records an archiver's report. Only group 0 gets these.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,25 +36,36 @@ pub struct ReportArchive {
 answer!(ReportArchive => ArchiveReported(known: bool));
 
 impl Replicated for ReportArchive {
-    const KINDS: Kinds = &[(REPORT, FormatLevel::COPIES), (REPORT_LONG, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[
+        (REPORT, FormatLevel::COPIES),
+        (REPORT_LONG, FormatLevel::SAFEGUARDS),
+        (REPORT_FINGERPRINT, FormatLevel::SERVICE),
+    ];
 
     fn encode(&self, out: &mut impl Output) {
-        let is_long = !self.scope.is_empty()
-            || self.report.as_ref().is_some_and(|report| report.form() == FORM_LONG);
-        out.push(if is_long { REPORT_LONG } else { REPORT });
+        let kind = match self.report.as_ref().map_or(FORM, Report::form) {
+            FORM_FINGERPRINT => REPORT_FINGERPRINT,
+            FORM if self.scope.is_empty() => REPORT,
+            _ => REPORT_LONG,
+        };
+        out.push(kind);
         put_text(out, self.name.as_str());
         out.push(u8::from(self.report.is_some()));
         self.report.iter().for_each(|report| report.encode(out));
-        if is_long {
+        if kind != REPORT {
             self.scope.encode(out);
         }
     }
 
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let name = super::name(input)?;
-        let form = if kind == REPORT_LONG { FORM_LONG } else { FORM };
+        let form = match kind {
+            REPORT_FINGERPRINT => FORM_FINGERPRINT,
+            REPORT_LONG => FORM_LONG,
+            _ => FORM,
+        };
         let report = input.flag()?.then(|| Report::read(input, form)).transpose()?;
-        let scope = if kind == REPORT_LONG { Patterns::read(input)? } else { Patterns::default() };
+        let scope = if kind == REPORT { Patterns::default() } else { Patterns::read(input)? };
         Ok(Self { name, report, scope })
     }
 

@@ -16,6 +16,8 @@ pub const CURSOR_PREFIX: &str = "_archive.";
 const FORM: u8 = 1;
 /// A report with more than the first five fields, and a row that has such a report.
 const FORM_LONG: u8 = 2;
+/// The same with a fingerprint.
+const FORM_FINGERPRINT: u8 = 3;
 
 /// An archiver's last report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,12 +38,16 @@ pub struct Report {
     /// The archive has no cursors that hold records.
     pub holds_nothing: bool,
     pub scope: Patterns,
+    /// Lets a later archiver recognize the archive's place; 0: none.
+    pub fingerprint: u64,
 }
 
 impl Report {
     fn form(&self) -> u8 {
         let has_flags = self.unverified || self.holds_nothing;
-        if self.partial_topics > 0 || has_flags || !self.scope.is_empty() {
+        if self.fingerprint != 0 {
+            FORM_FINGERPRINT
+        } else if self.partial_topics > 0 || has_flags || !self.scope.is_empty() {
             FORM_LONG
         } else {
             FORM
@@ -55,11 +61,14 @@ impl Report {
             put_varint(out, number);
         }
         out.push(u8::from(self.damaged));
-        if self.form() == FORM_LONG {
+        if self.form() >= FORM_LONG {
             put_varint(out, self.partial_topics);
             out.push(u8::from(self.unverified));
             out.push(u8::from(self.holds_nothing));
             self.scope.encode(out);
+        }
+        if self.form() >= FORM_FINGERPRINT {
+            put_varint(out, self.fingerprint);
         }
     }
 
@@ -71,17 +80,18 @@ impl Report {
             max_exposure_ms: input.varint()?,
             gaps: input.varint()?,
             damaged: input.flag()?,
-            partial_topics: if form == FORM_LONG { input.varint()? } else { 0 },
-            unverified: form == FORM_LONG && input.flag()?,
-            holds_nothing: form == FORM_LONG && input.flag()?,
-            scope: if form == FORM_LONG { Patterns::read(input)? } else { Patterns::default() },
+            partial_topics: if form >= FORM_LONG { input.varint()? } else { 0 },
+            unverified: form >= FORM_LONG && input.flag()?,
+            holds_nothing: form >= FORM_LONG && input.flag()?,
+            scope: if form >= FORM_LONG { Patterns::read(input)? } else { Patterns::default() },
+            fingerprint: if form >= FORM_FINGERPRINT { input.varint()? } else { 0 },
         })
     }
 }
 
 /// The row with all reports, sorted by name.
 pub(crate) mod row {
-    use super::{FORM, FORM_LONG, Input, Malformed, Report, put_text};
+    use super::{FORM, FORM_FINGERPRINT, Input, Malformed, Report, put_text};
     use crate::cursor::CursorName;
 
     pub(crate) fn encode(reports: &[(CursorName, Report)]) -> Vec<u8> {
@@ -95,7 +105,7 @@ pub(crate) mod row {
 
     pub(crate) fn decode(row: Option<&[u8]>) -> Result<Vec<(CursorName, Report)>, Malformed> {
         let (mut input, mut reports) = (Input(row.unwrap_or(&[FORM])), Vec::new());
-        let form = input.version_up_to(FORM_LONG)?;
+        let form = input.version_up_to(FORM_FINGERPRINT)?;
         while !input.0.is_empty() {
             reports.push((super::name(&mut input)?, Report::read(&mut input, form)?));
         }

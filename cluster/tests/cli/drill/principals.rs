@@ -141,3 +141,35 @@ fn a_restore_adds_the_archives_latest_principals_only_on_request() {
     run(&new, &format!("access revoke shop\n{restore} --principals --prefix again/"));
     assert!(!kept.works_at(&new));
 }
+
+#[test]
+fn the_advice_to_archive_tokens_includes_the_permission() {
+    let site = secured('a');
+    append(&site, "orders", "1\n");
+    run(&site, "access add archiver --allow read,configure:*");
+    let token = Token::issue(&site, "archiver");
+    let archive = site.path("archive").display().to_string();
+    let archiver = |options: &[&str]| {
+        let args = [&["archive", "run", "--once", "--to", &archive], options].concat();
+        with_token(&site, &token.file, &args).status.success()
+    };
+    assert!(archiver(&[]) && !archiver(&["--tokens"]));
+    let drill = ["drill", "archive", &archive];
+    let found = answer(&site, &drill, 0);
+    let fix = finding(&found, "principals", "add --tokens")["fix"][0].as_str().unwrap();
+    site.paste_ok(&fix.replace("PROFILE", &site.profile).replace("ARCHIVER", "archiver"));
+    assert!(archiver(&["--tokens"]));
+    answer(&site, &[&drill[..], &["--strict"]].concat(), 0);
+}
+
+#[test]
+fn a_restore_of_some_logs_prints_only_the_principals_that_use_them() {
+    let [old, new] = ['a', 'b'].map(secured);
+    append(&old, "orders", "1\n");
+    run(&old, "access add shop --allow append:orders\naccess add other --allow read:invoices");
+    let archive = old.path("archive").display().to_string();
+    run(&old, &format!("archive run --once --to {archive}"));
+    let shown = new.ok(&["restore", "--archive", &archive, "--yes", "--logs", "orders"]);
+    let grants: Vec<&str> = shown.lines().filter(|line| line.contains("--allow=")).collect();
+    assert!(matches!(grants[..], [only] if only.contains(" shop ")), "{shown}");
+}

@@ -35,7 +35,8 @@ pub(super) async fn report(
     let length = request.report.as_ref().map_or(0, |report| report.location.len());
     at_most("the number of bytes in `location`", length as u64, u8::MAX.into())?;
     // A report must not fail during an upgrade. The archiver has its own warnings.
-    let has_long_form = context.replicas.first().group().state().level() >= FormatLevel::SAFEGUARDS;
+    let level = context.replicas.first().group().state().level();
+    let has_long_form = level >= FormatLevel::SAFEGUARDS;
     let scope = if has_long_form { scope(request.patterns)? } else { Patterns::default() };
     let report = request.report.map(|report| Report {
         location: report.location.into(),
@@ -48,6 +49,7 @@ pub(super) async fn report(
         unverified: has_long_form && report.unverified,
         holds_nothing: has_long_form && report.holds_nothing,
         scope: scope.clone(),
+        fingerprint: if level >= FormatLevel::SERVICE { report.fingerprint } else { 0 },
     });
     levels::needs(context, FIRST, FormatLevel::COPIES, "an archive").await?;
     context.execute(FIRST, caller.asks(ReportArchive { name, report, scope }), deadline).await?;
@@ -112,6 +114,7 @@ pub(super) async fn inspect(
                 exposure_ms: wall_ms.saturating_sub(report.complete_until.0),
                 max_exposure_ms: report.max_exposure_ms,
                 covers_more: !report.scope.is_within(&asked),
+                fingerprint: report.fingerprint,
             });
         }
     }

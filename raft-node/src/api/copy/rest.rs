@@ -88,6 +88,9 @@ impl Rest {
         let keys =
             known.keys.as_ref().filter(|keys| keys.from_offset <= end.0 && !known.lacks_rows);
         let from = match keys {
+            _ if !refills && keeps_rows(log, known, this.batches.start) => {
+                Offset(known.rows_copied)
+            }
             _ if !refills || may_differ => Offset(0),
             _ if known.lacks_rows && !is_cut => end.min(Offset(known.rows_copied)),
             // The copy of a topic may skip records before they have their rows.
@@ -225,6 +228,14 @@ impl Rest {
         }
         Ok(batches)
     }
+}
+
+/// Whether the rows that the caller has from an earlier view are still of use, because the log
+/// still has every record that has changed one of them. Its batches are sent from `batches_from` on.
+fn keeps_rows(log: &LogDescription, known: &KnownLog, batches_from: Offset) -> bool {
+    known.incarnation == log.shown().0
+        && known.rows_changed_from.is_some_and(|offset| log.start_offset.0 <= offset)
+        && known.rows_copied <= batches_from.0
 }
 
 /// Removes a page of rows from the start of `range`. It is empty only at the end.

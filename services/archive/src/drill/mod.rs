@@ -29,7 +29,7 @@ use quorate_kit::{
     output::{Output, moment, units},
     shell,
 };
-use quorate_proto::{groups::name_groups, route::AUDIT_LOG};
+use quorate_proto::{groups::name_groups, permissions::Permissions, route::AUDIT_LOG};
 use serde::Serialize;
 use serde_json::json;
 
@@ -38,6 +38,10 @@ use crate::store_args::{StoreArgs, failure, printable};
 
 /// An archive knows only its cluster's id, and the default profile may lead to any other.
 const AT_ITS_CLUSTER: &str = "quorate --profile PROFILE --no-env";
+
+/// An archive doesn't record the options that only decide when it is written and deleted.
+const IF_NO_ARCHIVER: &str = "If no archiver runs, start its service (with the packages: systemctl \
+                              start quorate-archive), or run this with your usual --keep:";
 
 /// Without `--max-age`, an archive gets a warning once it has missed a nightly run.
 const OLD: Duration = Duration::from_secs(36 * 3600);
@@ -260,9 +264,16 @@ impl<'a> Drill<'a> {
             self.report.warn(what).fix(grant);
         } else if !header.has_tokens && !point.principals().iter().all(is_operator) {
             let what = "the archive has no tokens, so each application would need a new one. To \
-                        archive their hashes, restart the archiver with --tokens:";
-            let run = self.archiver(true);
-            self.report.warn(what).fix(run);
+                        archive their hashes, first grant the permission below to the archiver's \
+                        principal, which lets it manage all principals. Then add --tokens to the \
+                        archiver's options and restart it. With the packages, ARCHIVER is archiver: \
+                        set QUORATE_ARCHIVE_TOKENS=true in /etc/default/quorate-archive, and run \
+                        systemctl restart quorate-archive";
+            // The archiver has its other rules, which may be narrower than the usual ones.
+            let mut needed = Permissions::archiver_with_tokens();
+            needed.rules.retain(|rule| !Permissions::archiver().rules.contains(rule));
+            let grant = format!("{AT_ITS_CLUSTER} access add ARCHIVER {}", needed.options());
+            self.report.warn(what).fix(grant);
         }
     }
 
@@ -285,10 +296,10 @@ impl<'a> Drill<'a> {
         if let Some(limit) = self.args.max_age.filter(|limit| age > *limit) {
             let limit = units::duration(limit);
             self.report
-                .fail(format!("{what}, and --max-age is {limit}. If no archiver runs:"))
+                .fail(format!("{what}, and --max-age is {limit}. {IF_NO_ARCHIVER}"))
                 .fix(run);
         } else if self.args.max_age.is_none() && age > OLD {
-            self.report.warn(format!("{what}. If no archiver runs:")).fix(run);
+            self.report.warn(format!("{what}. {IF_NO_ARCHIVER}")).fix(run);
         } else if self.figures.recovery_point_ms > Some(units::now_ms() + CLOCK_TOLERANCE_MS) {
             let what =
                 "the recovery point is in the future, so its age is unknown; check the clocks";

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_archive::{Archive, Chain, Damage, Point, Store};
+use quorate_archive::{Archive, Chain, Damage, Fingerprint, Point, Store};
 use quorate_client::{Client, GetAccessResponse};
 use quorate_kit::{options::Global, output::Output, service::Service};
 use tokio::sync::{Notify, watch};
@@ -29,6 +29,8 @@ pub struct Archiver {
     pub service: Service,
     pub store: Store,
     pub archive: Archive,
+    /// Of the store, at the start.
+    pub fingerprint: Fingerprint,
     /// Of the holding cursors and the report.
     pub name: String,
     /// For everything but batches.

@@ -1,14 +1,9 @@
 //! Options and circumstances at the start that the operator may not intend.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::collections::BTreeSet;
 
 use quorate_archive::{Archive, Chain};
-use quorate_client::{Client, copy::InspectRequest};
-use quorate_kit::{
-    exit::Failure,
-    output::{Output, units},
-    target::{self, Destructive},
-};
+use quorate_kit::{exit::Failure, output::Output};
 use quorate_proto::{patterns, v1::LogInfo};
 
 use super::{archiver::Archiver, exports::Changes, problem::warn};
@@ -69,27 +64,6 @@ pub fn warn_of_unmatched(args: &RunArgs, present: &Changes, output: Output) {
     for (option, patterns) in [("--logs", &args.logs), ("--exclude", &args.exclude)] {
         if let Some(unmatched) = coverage::unmatched(patterns, &names) {
             warn(output, &format!("no log matches {option} {unmatched}; check the spelling"));
-        }
-    }
-}
-
-/// A new archive may be meant to replace earlier ones, whose holds would stay.
-pub async fn warn_of_earlier_archives(client: &Client, archive: &Archive, output: Output) {
-    let request =
-        InspectRequest { patterns: archive.manifest().patterns.clone(), with_rules: false };
-    // Nodes of older releases can't tell. After any other failure, the alarm still follows.
-    let Ok(answer) = client.inspect_for_archive(request).await else { return };
-    // This archive can't replace one with further logs, which may also be another principal's.
-    for other in answer.archives.into_iter().filter(|other| !other.covers_more) {
-        let is_on_schedule = other.exposure_ms < other.max_exposure_ms;
-        if !is_on_schedule && other.name != archive.manifest().name() {
-            let age = units::duration(Duration::from_millis(other.exposure_ms));
-            let text = format!(
-                "an earlier archive last ran {age} ago, and still holds newer records back from \
-                 retention. If it is retired, run {}",
-                target::command(Destructive::ArchiveForget, &quorate_kit::shell::word(&other.name))
-            );
-            warn(output, &text);
         }
     }
 }

@@ -17,6 +17,7 @@ use super::{
     archiver::Archiver,
     exports::{Changes, Exports},
     problem::{Problem, Trouble, warn},
+    shortfalls::Duty,
     standing::StandingHolds,
 };
 use crate::{chains, groups::Missing};
@@ -238,7 +239,9 @@ impl<'a> Placer<'a> {
                         source's trims may become gaps";
             warn(archiver.output, text);
         }
-        self.trouble.check(placed.and(standing).map_err(Problem::from))
+        let placed = placed.and(standing).map_err(Problem::from);
+        Duty::Holds.note(&archiver.service, &archiver.args, placed.as_ref().err());
+        self.trouble.check(placed)
     }
 }
 

@@ -3,14 +3,16 @@
 //! | module | holds |
 //! |---|---|
 //! | `start`, `cautions`, `archiver` | the checks at the start, and the state that the parts below share |
+//! | `creation` | the checks before a new archive is begun |
 //! | `exports`, `rounds` | cuts of the cluster's groups, and storing them in a chain |
 //! | `forks` | the archived records that a restored group lacks |
-//! | `unreadable` | the groups that are left out because of damage |
+//! | `unreadable`, `left_out` | the groups that are left out because of damage, and the messages about what a round lacks |
 //! | `topics` | extending the patterns to whole topics |
 //! | `clock` | the time of rounds |
 //! | `adopt` | the command that hands an archive to another cluster |
 //! | `holds`, `standing` | the cursors that keep records until they are archived |
 //! | `report` | the exposure, and telling the cluster about it |
+//! | `shortfalls` | what the archiver can't do, for `quorate status` |
 //! | `upkeep` | beginning and deleting chains |
 //! | `scrub` | reading back what is stored |
 //! | `principals` | the principals' rules |
@@ -25,10 +27,12 @@ pub mod adopt;
 mod archiver;
 mod cautions;
 mod clock;
+mod creation;
 mod exports;
 mod forks;
 mod holds;
 mod keys;
+mod left_out;
 pub mod metrics;
 mod once;
 mod principals;
@@ -36,6 +40,7 @@ mod problem;
 mod report;
 mod rounds;
 mod scrub;
+mod shortfalls;
 mod standing;
 mod start;
 mod timing;
@@ -53,11 +58,14 @@ use quorate_kit::{
     service::{Runtime, Service, ServiceKind, Site},
 };
 
-use self::{problem::Trouble, timing::Timing};
+use self::{problem::Trouble, shortfalls::Duty, timing::Timing};
 use crate::args::{self, RunArgs};
 
 pub async fn run(args: &RunArgs, global: &Global, output: Output) -> Result<Exit, Failure> {
     let timing = Timing::new(args.every, args.alarm_after, args.period_to_keep(), args.once)?;
+    if args.tokens && args.no_principals {
+        return Err(Failure::usage("--tokens can't be combined with --no-principals"));
+    }
     if args.once {
         let service = Runtime::for_one_run(&args.service, output)?.service(ServiceKind::Archiver);
         let store = args::store(&args.to, &args.store, global, args.single_writer)?;
@@ -122,7 +130,9 @@ async fn serve(
     let mut trouble = Trouble::new(service.step(), output, "start", timing.max_backoff);
     let (archiver, mut watcher) = loop {
         service.wait_for_credentials(global, Site::Own).await;
-        match start::start(args, timing, store, global, output, service).await {
+        let started = start::start(args, timing, store, global, output, service).await;
+        Duty::Start.note(service, args, started.as_ref().err());
+        match started {
             Ok(started) => break started,
             Err(problem) if problem.is_transient() => trouble.back_off(problem).await,
             Err(problem) if service.is_monitored() && problem.cause().is_refusal() => {

@@ -10,9 +10,10 @@ use quorate_kit::{
 use super::{
     archiver::Archiver,
     holds::{Placer, Watcher},
+    left_out::{damaged, incomplete},
     problem::{Problem, warn},
     report::Reporter,
-    rounds::{Rounds, counted, damaged, incomplete},
+    rounds::{Rounds, counted},
     scrub::{self, Scrub},
     upkeep,
 };

@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use super::{
     archiver::Archiver,
     problem::{Problem, Trouble},
+    shortfalls::Duty,
 };
 use crate::groups::Missing;
 
@@ -37,8 +38,8 @@ impl<'a> Reader<'a> {
         missing: &Missing,
         is_full_copy: bool,
     ) -> Result<(), Problem> {
-        let Archiver { client, args, timing, principals, .. } = self.archiver;
-        if self.refused_at.is_some_and(|at| at.elapsed() < timing.upkeep) {
+        let Archiver { client, args, timing, principals, service, .. } = self.archiver;
+        if args.no_principals || self.refused_at.is_some_and(|at| at.elapsed() < timing.upkeep) {
             draft.lack_principals();
             return Ok(());
         }
@@ -46,7 +47,9 @@ impl<'a> Reader<'a> {
         let client = client.with_timeout(if lacks_group { GRACE } else { client.timeout() });
         let answer =
             if args.tokens { with_tokens(&client).await } else { rules(&client, &args.logs).await };
-        match answer.map_err(Problem::from) {
+        let answer = answer.map_err(Problem::from);
+        Duty::Principals.note(service, args, answer.as_ref().err());
+        match answer {
             Ok(table) => {
                 self.trouble.succeeded();
                 let newer = principals.take().filter(|known| known.revision > table.revision);

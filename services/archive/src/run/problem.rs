@@ -31,6 +31,8 @@ pub enum Problem {
     Missing(Vec<u32>),
     /// The cluster has refused a call for lack of a permission, which the failure explains.
     Unpermitted(Failure),
+    /// The folder is empty, and the disk with its archive seems not to be mounted.
+    Unmounted(Failure),
     /// The archiver must not continue.
     Fatal(Failure),
 }
@@ -44,7 +46,7 @@ impl Problem {
                     || matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
             }
             Self::Store(error) => error.is_retryable(),
-            Self::Stalled(_) | Self::Split | Self::Missing(_) => true,
+            Self::Stalled(_) | Self::Split | Self::Missing(_) | Self::Unmounted(_) => true,
             Self::Unpermitted(_) | Self::Fatal(_) => false,
         }
     }
@@ -72,6 +74,7 @@ impl Problem {
             | Self::Split
             | Self::Missing(_)
             | Self::Unreadable(..)
+            | Self::Unmounted(_)
             | Self::Unpermitted(_) => false,
             Self::Fatal(_) => true,
         }
@@ -95,9 +98,8 @@ impl Problem {
             Self::Store(StoreError::NoCredentials { .. }) => Cause::CredentialFile,
             Self::Store(StoreError::Denied { .. }) => Cause::StoreCredentials,
             Self::Store(StoreError::Full { .. }) => Cause::StoreFull,
-            Self::Store(StoreError::Unreachable { .. } | StoreError::Failed { .. }) => {
-                Cause::StoreUnreachable
-            }
+            Self::Store(StoreError::Unreachable { .. } | StoreError::Failed { .. })
+            | Self::Unmounted(_) => Cause::StoreUnreachable,
             Self::Store(_) | Self::Fatal(_) => Cause::Other,
         }
     }
@@ -143,7 +145,9 @@ impl From<Problem> for Failure {
                 Self::refused(format!("a node has sent nothing for {}", units::duration(time)))
                     .advise("quorate status shows which nodes answer; --timeout allows more time")
             }
-            Problem::Unpermitted(failure) | Problem::Fatal(failure) => failure,
+            Problem::Unpermitted(failure)
+            | Problem::Unmounted(failure)
+            | Problem::Fatal(failure) => failure,
         }
     }
 }

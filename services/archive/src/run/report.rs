@@ -12,6 +12,7 @@ use quorate_proto::copy::v1::ArchiveReport;
 use super::{
     archiver::Archiver,
     problem::{Problem, Trouble},
+    shortfalls::Duty,
     timing::ms,
 };
 use crate::chains;
@@ -147,10 +148,13 @@ impl<'a> Reporter<'a> {
             partial_topics: standing.partial_topics,
             unverified: standing.unverified,
             holds_nothing: args.hold_bytes == 0,
+            fingerprint: self.archiver.fingerprint.into(),
         };
         let sent = client.report_archive_of(name, &args.logs, Some(report)).await;
         self.last = (sent.is_ok() && now.elapsed() < SLOW).then_some((now, standing));
-        self.trouble.check(sent.map_err(explained))
+        let sent = sent.map_err(explained);
+        Duty::Alarms.note(&self.archiver.service, args, sent.as_ref().err());
+        self.trouble.check(sent)
     }
 }
 

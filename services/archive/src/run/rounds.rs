@@ -6,16 +6,15 @@ use std::{
 };
 
 use futures::{StreamExt, stream::FuturesUnordered};
-use quorate_archive::{Committed, Draft, Error, Outcome, Writer, planted};
+use quorate_archive::{Committed, Draft, Error, Outcome, Writer, format::Header, planted};
 use quorate_client::{Client, ErrorKind};
 use quorate_kit::{
     exit::Failure,
-    listing::unavailable,
     output::{json_text, progress::Progress, units},
     sdk,
     service::Site,
 };
-use quorate_proto::{copy::v1::Open, groups::name_groups, v1::LogInfo};
+use quorate_proto::{copy::v1::Open, v1::LogInfo};
 use serde::Serialize;
 use tokio::time::MissedTickBehavior;
 
@@ -23,16 +22,14 @@ use super::{
     archiver::Archiver,
     exports::Exports,
     forks::Forks,
+    left_out::{damaged, note_missing, note_unreadable},
     metrics, principals,
     problem::{Problem, warn},
     timing::MINUTE,
     topics,
     unreadable::Unreadable,
 };
-use crate::{
-    gaps::{self, Gap},
-    groups::name_logs,
-};
+use crate::gaps::{self, Gap};
 
 /// How often a long round says how far it is, for logs, which have no progress bar.
 const NOTE_EVERY: Duration = Duration::from_secs(30);
@@ -302,7 +299,8 @@ async fn open_exports(
         ..Open::default()
     };
     let known = |group, layout| writer.known(group, layout);
-    let exports = Exports::open(client, open, writer.point().header(), known).await?;
+    let last = Header { history: writer.history(), ..writer.point().header().clone() };
+    let exports = Exports::open(client, open, &last, known).await?;
     if resumed_bytes > 0 {
         let bytes = units::bytes(resumed_bytes);
         archiver.output.note(&format!("Resuming the full copy after {bytes}."));
@@ -316,45 +314,6 @@ fn is_mismatch(problem: &Problem) -> bool {
         Problem::Cluster(error) => error.kind() == ErrorKind::BadPosition,
         other => matches!(other, Problem::Store(Error::BadCut { .. } | Error::Rewound { .. })),
     }
-}
-
-/// Reports when groups go missing, and when they return.
-fn note_missing(archiver: &Archiver, missing: &[u32], is_first: bool) {
-    let mut earlier = archiver.missing_groups.replace(missing.to_vec());
-    if !missing.is_empty() && (is_first || earlier != missing) && !archiver.args.once {
-        warn(archiver.output, &incomplete(missing).what);
-    }
-    earlier.retain(|group| !missing.contains(group));
-    if !earlier.is_empty() && !is_first {
-        archiver.output.note(&format!("The archiver copies {} again.", name_groups(earlier)));
-    }
-}
-
-/// The failure of a round that lacks these groups.
-pub fn incomplete(missing: &[u32]) -> Failure {
-    unavailable(missing, "only the logs of the other groups are archived")
-        .advise("quorate status shows whether the group lacks a majority or has damaged data")
-}
-
-/// Reports when logs become unreadable, and when they continue.
-fn note_unreadable(archiver: &Archiver, logs: &[String]) {
-    let mut earlier = archiver.unreadable_logs.replace(logs.to_vec());
-    if !logs.is_empty() && earlier != logs && !archiver.args.once {
-        warn(archiver.output, &damaged(logs).what);
-    }
-    earlier.retain(|log| !logs.contains(log));
-    if !earlier.is_empty() && archiver.missing_groups.borrow().is_empty() {
-        archiver.output.note(&format!("Damage no longer holds up {}.", name_logs(&earlier)));
-    }
-}
-
-/// The failure of a round that lacks these logs.
-pub fn damaged(logs: &[String]) -> Failure {
-    Failure::refused(format!(
-        "can't archive {}, because records there have no intact copy; the other logs are archived",
-        name_logs(logs)
-    ))
-    .advise("quorate status shows how to repair those records, or give them up")
 }
 
 /// Adds a cut of every available group to the draft. Returns the incomplete logs, by group.

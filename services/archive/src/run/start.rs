@@ -16,11 +16,13 @@ use super::{
     archiver::Archiver,
     cautions,
     clock::Clock,
+    creation::Earlier,
     exports::{Changes, Exports, other_history},
     holds::{Holds, Watcher},
     principals,
     problem::{Problem, warn},
     report::Exposure,
+    shortfalls,
     timing::{Timing, ms},
     topics::{self, Selection},
 };
@@ -59,9 +61,18 @@ pub async fn start(
     cautions::warn_of_keep(args, output);
     let client = sdk::listening_client(global, |_| {})?;
     let asked = Instant::now();
-    let selection =
-        Selection::make(&client, &args.logs, existing.as_ref(), past.point.as_ref(), output)
-            .await?;
+    let selected =
+        Selection::make(&client, &args.logs, existing.as_ref(), past.point.as_ref(), output).await;
+    let selection = match selected {
+        Err(Problem::Cluster(error))
+            if error.kind() == ErrorKind::NotAllowed
+                && existing.is_none()
+                && args.logs == ["*"] =>
+        {
+            return Err(shortfalls::refusal_of_all_logs(&client, error).await);
+        }
+        selected => selected?,
+    };
     let mut partial_topics = selection.divided();
     let Selection { patterns, exports, present } = selection;
     partial_topics.extend(past.point.iter().flat_map(|point| topics::partial(&patterns, point)));
@@ -85,6 +96,10 @@ pub async fn start(
     }
     let clock = Clock::default();
     clock.check(&client, &args.logs, output).await;
+    let others = match &existing {
+        Some(_) => None,
+        None => Some(Earlier::check(&client, args, store).await?),
+    };
     let cluster = exports.cluster();
     let initial_groups = cluster.groups.saturating_sub(cluster.splits);
     let archive =
@@ -92,9 +107,10 @@ pub async fn start(
             .await?;
     let archive = archive.exclude(args.exclude.clone()).await?;
     cautions::warn_of_unmatched(args, &present, output);
-    if existing.is_none() {
-        cautions::warn_of_earlier_archives(&client, &archive, output).await;
+    if let Some(others) = others {
+        others.warn_of_holds(output);
     }
+    let fingerprint = store.fingerprint().await?;
 
     let earlier = existing.map(|archive| topics_in(&archive.manifest().patterns));
     for topic in &topics_in(&args.logs) - &earlier.unwrap_or_default() {
@@ -123,6 +139,7 @@ pub async fn start(
         store: store.clone(),
         name: archive.manifest().name(),
         archive,
+        fingerprint,
         client,
         clock,
         outgrown_chain: Cell::new(outgrown.map_or(0, |point| point.header().chain)),
