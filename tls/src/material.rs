@@ -315,9 +315,15 @@ fn own(
         (Err(_), Ok(accepted)) => (accepted, Some(Usage::Server)),
         (Err(server), Err(client)) => {
             let is_client = matches!(leaf.identity, Some(Identity::Client { .. }));
+            let has_expired = u64::try_from(leaf.not_after).is_ok_and(|end| end < now.as_secs());
+            let advice = if has_expired && leaf.identity.is_some() {
+                ". On the machine that has the authority's key, `quorate cert renew FILE` renews it"
+            } else {
+                ""
+            };
             let problem = format!(
                 "the certificate of {:?} would be refused: {}. It was issued by {:?} and is valid \
-                 from {} to {}",
+                 from {} to {}{advice}",
                 leaf.subject,
                 explain(if is_client { &client } else { &server }),
                 leaf.issuer,

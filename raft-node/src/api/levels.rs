@@ -20,6 +20,7 @@ use super::{
     errors::ApiError,
 };
 use crate::{
+    advice,
     raft::group::Role,
     runtime,
     write::levels::{GroupLevel, HeldBack, NotRaised, list},
@@ -132,6 +133,10 @@ pub(super) async fn founded(
 fn held_back(id: GroupId, standing: &GroupLevel, why: &str) -> ApiError {
     let by = match &standing.held_back_by[..] {
         [] => "the group is about to reach it; try again in a moment".to_owned(),
+        by if by.iter().all(HeldBack::by_choice) => {
+            let finish = advice::qualify("`quorate upgrade finish`");
+            format!("{}. If you won't go back to an earlier release, run {finish}", list(by))
+        }
         by => format!("{}. All members must run a release that supports it", list(by)),
     };
     ApiError::unsupported(format!(
