@@ -6,7 +6,7 @@ use quorate_tls::{material, pinned};
 
 use super::{
     Done, Failed,
-    args::NodeArgs,
+    args::{BASE_PORT, NodeArgs},
     by_token,
     command::LocalAuthority,
     files::{AUTHORITY, Folder, PROFILE},
@@ -71,6 +71,10 @@ fn check_same_node(
         return Err(Failed::wrong(format!(
             "the node on this machine has the address {address}: repeat the command with --address {address}"
         )));
+    }
+    let has_port = config.advertise_client().ends_with(&format!(":{}", node.base_port));
+    if node.base_port != BASE_PORT && !has_port {
+        return Err(Failed::wrong("--base-port doesn't move a node that exists: leave it out"));
     }
     if node.zone.is_some() && node.zone != config.zone {
         return Err(Failed::wrong(

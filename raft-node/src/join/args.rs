@@ -8,7 +8,7 @@ use super::{services::Services, token::JoinToken};
 use crate::config::is_zone;
 
 /// The port for clients. Those for peers and for HTTP are 100 and 200 higher.
-const BASE_PORT: &str = "7101";
+pub(super) const BASE_PORT: u16 = 7101;
 
 /// So that the other two ports exist.
 const LAST_BASE_PORT: i64 = u16::MAX as i64 - 200;
@@ -70,7 +70,7 @@ pub struct NodeArgs {
     #[arg(long, value_name = "HOST")]
     pub address: String,
     /// Client port; the peer and HTTP ports are 100 and 200 higher
-    #[arg(long, value_name = "PORT", default_value = BASE_PORT, value_parser = value_parser!(u16).range(1..=LAST_BASE_PORT))]
+    #[arg(long, value_name = "PORT", default_value_t = BASE_PORT, value_parser = value_parser!(u16).range(1..=LAST_BASE_PORT))]
     pub base_port: u16,
     /// This machine's zone, for example a data centre
     #[arg(long, value_name = "NAME", value_parser = zone)]

@@ -74,7 +74,15 @@ pub async fn run(command: &Command) -> Result<Done, Failed> {
     let mut principals = Vec::new();
     if let Some(wanted) = &node.services {
         principals = services::check(wanted)?;
-        if Folder::choose(None)?.has_node() {
+        let folder = Folder::choose(None)?;
+        if folder.has_node() {
+            if let Command::Init(InitArgs { groups: groups @ 2.., .. }) = command
+                && *groups != folder.configuration()?.groups
+            {
+                return Err(Failed::wrong(
+                    "--groups doesn't change a cluster that exists: use quorate group split",
+                ));
+            }
             return again::run(node, token, wanted, &principals).await;
         }
     }

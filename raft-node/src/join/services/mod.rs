@@ -127,14 +127,18 @@ impl Installation {
     }
 }
 
-/// The node's addresses, and the members as it knows them.
+/// The node's addresses, and the members as it knows them. A machine whose `join` has just returned may
+/// not be a member yet, so the nodes that are on their way count too.
 fn site(config: &Config) -> Result<Site, Failed> {
+    let newcomers = Invitations::of(&config.data_dir).newcomers().map_err(Failed::wrong)?;
     let remembered = remembered::read(config).map_err(Failed::wrong)?;
     let members = if remembered.is_empty() { &config.nodes } else { &remembered };
+    let arriving = newcomers.iter().filter(|newcomer| !newcomer.settled);
+    let arriving = arriving.map(|newcomer| &newcomer.address.client);
     let mut endpoints = vec![config.advertise_client().to_owned()];
-    for member in members {
-        if !endpoints.contains(&member.client) {
-            endpoints.push(member.client.clone());
+    for address in members.iter().map(|member| &member.client).chain(arriving) {
+        if !endpoints.contains(address) {
+            endpoints.push(address.clone());
         }
     }
     Ok(Site {
