@@ -48,3 +48,22 @@ fn a_raised_default_reaches_the_other_groups_at_once_and_the_missing_one_later()
     (4..=5).for_each(|node| cluster.start_node(node));
     cluster.wait("the missing group", |c| missing.iter().all(|log| has_age(c, log, 900_000)));
 }
+
+#[test]
+fn no_default_changes_while_a_group_has_no_replica_that_names_its_topics() {
+    let mut cluster = apart();
+    let gateway = Gateway::start(&cluster, &[]);
+    let admin = &mut Admin(gateway.connect());
+    assert_eq!(admin.alter_defaults(&[("log.retention.ms", SET, "600000")]), Ok(()));
+    assert_eq!(admin.create("here", 1, &[]), Ok(()));
+    assert_eq!([group_of(&cluster, "here"), group_of(&cluster, "_kafka/brokers")], [1, 1]);
+
+    lose_group(&mut cluster);
+    cluster.kill_node(3);
+    cluster.wait("the refusal", |_| {
+        let refused =
+            Admin(gateway.connect()).alter_defaults(&[("log.retention.ms", SET, "900000")]);
+        refused.unwrap_err().1.contains("were not changed: no replica of group 2 answers")
+    });
+    assert!(has_age(&cluster, "here", 600_000));
+}

@@ -105,6 +105,26 @@ fn the_setting_decides_how_much_of_an_outage_counts_as_age() {
 }
 
 #[test]
+fn after_an_outage_a_topic_can_get_a_longer_retention_before_it_is_trimmed() {
+    let Some(clock) = clock() else { return };
+    let mut cluster = Cluster::of(1);
+    cluster.paste_ok(
+        "quorate topic create sales --partitions 2 --set retention.ms=300000
+         quorate log create plain --max-age 5m
+         echo a | quorate append sales/1
+         echo a | quorate append plain",
+    );
+    clock.set(3);
+    cluster.restart_in(clock.variables());
+    // The partition was due first.
+    cluster.wait("the trim of a plain log", |c| {
+        c.json(&["log", "describe", "plain"])["start_offset"] == 1
+    });
+    cluster.ok(&["topic", "configure", "sales", "--set", "retention.ms=86400000"]);
+    assert_eq!(cluster.ok(&["read", "sales/1"]), "a\n");
+}
+
+#[test]
 fn a_running_node_follows_its_corrected_clock_but_a_year_has_to_be_accepted() {
     let Some(clock) = clock() else { return };
     let mut cluster = Cluster::of(1);

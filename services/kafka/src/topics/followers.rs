@@ -142,6 +142,17 @@ async fn for_each<'a, F: Future<Output = Result<(), TopicError>>>(
     Err(Refusal::new(refusal.error, format!("the topic {name:?}{others}: {}", refusal.message)))
 }
 
+/// Without any replica of a topic's partition 0, nobody knows whether its other partitions have to follow. They would
+/// go on deleting at the old age, while the defaults promise another.
+fn unknown_topics(groups: &[u32]) -> Refusal {
+    let message = format!(
+        "no replica of {} answers, so not all topics that follow the defaults are known. Repeat the request \
+         when one is back; until then, quorate log retention changes single partitions",
+        name_groups(groups)
+    );
+    Refusal::new(ResponseError::RequestTimedOut, message)
+}
+
 /// Checks that the topics can follow a change from `old` to `new`, and adopts those that have come from elsewhere.
 pub(super) async fn prepare(
     call: &Call,
@@ -163,7 +174,11 @@ pub(super) async fn prepare(
                     && !topic.is_adopted(old)
             };
             let survivors = viewer.with_circuit_breaker(false);
-            topics.extend(list(&survivors, &Consistency::eventual(), is_stranded).await?.topics);
+            let stranded = list(&survivors, &Consistency::eventual(), is_stranded).await?;
+            if !stranded.missing_groups.is_empty() {
+                return Err(unknown_topics(&stranded.missing_groups));
+            }
+            topics.extend(stranded.topics);
         }
         for_each(&topics, |topic| {
             actors.take(move |topics| async move {
