@@ -48,7 +48,7 @@ impl ServerCertificate {
     /// # Errors
     /// A file can't be used, and the service is not monitored.
     pub async fn open(files: Files, purpose: Purpose, service: &Service) -> Result<Self, Failure> {
-        let mut step = service.step();
+        let mut step = service.listener_step();
         loop {
             let failure = match read(&files, &purpose) {
                 Ok(renewal) => return Ok(Self { files, purpose, renewal: Arc::new(renewal) }),
@@ -86,7 +86,7 @@ impl ServerCertificate {
     pub async fn reload(&self, service: &Service) -> Infallible {
         let Purpose { credential, clients, .. } = &self.purpose;
         let file = certificate_file(&self.files);
-        let mut step = service.step();
+        let mut step = service.listener_step();
         loop {
             let renewal = self.renewal.clone();
             match task::spawn_blocking(move || renewal.look()).await {
