@@ -170,6 +170,7 @@ const ErrorReason_ERROR_REASON_MISSING_LOG = pb.ErrorReason_ERROR_REASON_MISSING
 const ErrorReason_ERROR_REASON_PARTITIONED = pb.ErrorReason_ERROR_REASON_PARTITIONED
 const ErrorReason_ERROR_REASON_FULL_LOG = pb.ErrorReason_ERROR_REASON_FULL_LOG
 const ErrorReason_ERROR_REASON_FULL_QUEUE = pb.ErrorReason_ERROR_REASON_FULL_QUEUE
+const ErrorReason_ERROR_REASON_NEVER_FITS = pb.ErrorReason_ERROR_REASON_NEVER_FITS
 
 var ErrorReason_name = pb.ErrorReason_name
 var ErrorReason_value = pb.ErrorReason_value

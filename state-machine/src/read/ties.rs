@@ -13,9 +13,6 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// The attributes that mark the first partition of a topic, and the others.
-const TOPIC_MARKS: [&str; 2] = ["kafka.partitions", "kafka.partition_of"];
-
 impl<V: View> Reader<V> {
     /// The ties in a log's row, without expired steps. Their cursors and other logs may be gone.
     pub fn stored_ties(&self, log: &LogDescription) -> Result<Vec<Tie>, ViewError> {
@@ -56,7 +53,9 @@ impl<V: View> Reader<V> {
             // After an upgrade or a restore, the cursor still knows where its last dead letter went.
             // The workers of a topic reach a dead-letter log in any group.
             let last_used = match state.dead_letters {
-                Some((_, target)) if stored.is_some() || !self.has_topic_mark(log)? => Some(target),
+                Some((_, target)) if stored.is_some() || !self.is_partition(log.incarnation)? => {
+                    Some(target)
+                }
                 _ => None,
             };
             let target = stored.and_then(Tie::other).cloned().or(last_used);
@@ -65,11 +64,6 @@ impl<V: View> Reader<V> {
             }
         }
         Ok(ties)
-    }
-
-    fn has_topic_mark(&self, log: &LogDescription) -> Result<bool, ViewError> {
-        let attributes = self.with_attributes(log.clone())?.attributes.unwrap_or_default();
-        Ok(TOPIC_MARKS.iter().any(|mark| attributes.entries().contains_key(*mark)))
     }
 
     /// When the group began to record ties, if it had logs before.

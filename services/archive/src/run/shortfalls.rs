@@ -47,8 +47,9 @@ impl Duty {
                 Permissions::archiver()
             };
             return format!(
-                "Give the archiver's principal its permissions: `{}`.",
-                needed.command()
+                "Grant the permissions, with the archiver's principal as ARCHIVER: \
+                 `quorate access add ARCHIVER {}`.",
+                needed.options()
             );
         }
         match self {
