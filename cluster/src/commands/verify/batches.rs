@@ -19,6 +19,8 @@ pub struct Scan {
     pub records: u64,
     /// A sentence for each difference or damaged batch.
     pub findings: Vec<String>,
+    /// Those of the findings that are damage, which all replicas may have alike.
+    pub damage: Vec<String>,
     /// Replicas that did not answer, and why.
     pub unanswered: Vec<String>,
 }
@@ -26,11 +28,18 @@ pub struct Scan {
 impl Scan {
     /// Notes a replica's error. A node checks the rows of a table itself, and reports damage as an error.
     fn failed(&mut self, log: &LogRange, id: u64, error: &Error) {
-        let list = match error.kind() {
-            ErrorKind::Corrupt => &mut self.findings,
-            _ => &mut self.unanswered,
-        };
-        list.push(format!("log {}, node {id}: {error}", log.name));
+        let sentence = format!("log {}, node {id}: {error}", log.name);
+        match error.kind() {
+            ErrorKind::Corrupt => self.found(sentence, true),
+            _ => self.unanswered.push(sentence),
+        }
+    }
+
+    fn found(&mut self, sentence: String, is_damage: bool) {
+        if is_damage {
+            self.damage.push(sentence.clone());
+        }
+        self.findings.push(sentence);
     }
 }
 
@@ -78,17 +87,19 @@ pub async fn scan(
                     replica.waiting.pop_front();
                 }
             }
-            Verdict::Finding { offset, what } => match current_start(client, group, log).await? {
-                // Replicas delete and trim at different times, and that is no difference.
-                None => return Ok(scan),
-                Some(start) if start > offset => {
-                    replicas.iter_mut().for_each(|replica| replica.from = start);
+            Verdict::Finding { offset, what, is_damage } => {
+                match current_start(client, group, log).await? {
+                    // Replicas delete and trim at different times, and that is no difference.
+                    None => return Ok(scan),
+                    Some(start) if start > offset => {
+                        replicas.iter_mut().for_each(|replica| replica.from = start);
+                    }
+                    Some(_) => {
+                        scan.found(format!("log {}, offset {offset}: {what}", log.name), is_damage);
+                        return Ok(scan);
+                    }
                 }
-                Some(_) => {
-                    scan.findings.push(format!("log {}, offset {offset}: {what}", log.name));
-                    return Ok(scan);
-                }
-            },
+            }
         }
     }
 }
@@ -152,6 +163,7 @@ enum Verdict {
     Finding {
         offset: u64,
         what: String,
+        is_damage: bool,
     },
 }
 
@@ -159,7 +171,7 @@ enum Verdict {
 fn verdict_on(step: &[(u64, Option<BatchDigest>)]) -> Verdict {
     let present = || step.iter().filter_map(|(id, b)| Some((*id, b.as_ref()?)));
     let Some(offset) = present().map(|(_, b)| b.first_offset).min() else { return Verdict::End };
-    let finding = |what| Verdict::Finding { offset, what };
+    let finding = |what| Verdict::Finding { offset, what, is_damage: false };
 
     // A wrong checksum shows which replica is damaged, without comparing it with the others.
     let damaged: Vec<u64> = present()
@@ -167,10 +179,9 @@ fn verdict_on(step: &[(u64, Option<BatchDigest>)]) -> Verdict {
         .map(|(id, _)| id)
         .collect();
     if !damaged.is_empty() {
-        return finding(format!(
-            "the batch is damaged on {}: its checksum is wrong",
-            name_nodes(&damaged)
-        ));
+        let what =
+            format!("the batch is damaged on {}: its checksum is wrong", name_nodes(&damaged));
+        return Verdict::Finding { offset, what, is_damage: true };
     }
     let here = |b: &Option<BatchDigest>| b.filter(|b| b.first_offset == offset);
     let missing: Vec<u64> =
@@ -231,7 +242,7 @@ mod tests {
             let got = match verdict_on(&step) {
                 Verdict::End => Ok(None),
                 Verdict::Same(b) => Ok(Some(b.first_offset)),
-                Verdict::Finding { offset, what } => Err(format!("{offset}: {what}")),
+                Verdict::Finding { offset, what, .. } => Err(format!("{offset}: {what}")),
             };
             assert_eq!(got, want.map_err(str::to_owned), "{heads:?}");
         }

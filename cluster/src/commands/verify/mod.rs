@@ -10,7 +10,10 @@ mod digests;
 mod replicas;
 mod rest;
 
-use std::{collections::BTreeMap, time::Instant};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Instant,
+};
 
 use quorate_kit::{
     exit::{Exit, Failure},
@@ -39,6 +42,9 @@ struct Report {
     groups: Vec<GroupReport>,
     /// A sentence for each difference or damaged batch.
     differences: Vec<String>,
+    /// Those of the differences that are damage.
+    #[serde(skip)]
+    damage: BTreeSet<String>,
     /// What could not be compared, and why.
     unanswered: Vec<String>,
     /// What was read back from every replica; null if that was not necessary.
@@ -311,7 +317,8 @@ impl Check<'_> {
     ) -> Result<(), Failure> {
         let nodes: Vec<&Node> = group.digests.iter().map(|(node, _)| node).collect();
         let scan = batches::scan(self.client, &nodes, group.number, log).await?;
-        let Scan { batches, records, findings, unanswered } = scan;
+        let Scan { batches, records, findings, damage, unanswered } = scan;
+        report.damage.extend(damage);
         report.differences.extend(findings);
         report.unanswered.extend(unanswered);
         let sum = report.read_back.get_or_insert_default();
@@ -347,7 +354,10 @@ fn text(report: &Report, color: bool) -> String {
             units::grouped(sum.records)
         );
     }
-    report.differences.iter().for_each(|line| text += &format!("DIFFERENT  {line}\n"));
+    for line in &report.differences {
+        let label = if report.damage.contains(line) { "DAMAGED" } else { "DIFFERENT" };
+        text += &format!("{label}  {line}\n");
+    }
     report.unanswered.iter().for_each(|line| text += &format!("NOT COMPARED  {line}\n"));
     text
 }
@@ -446,6 +456,14 @@ mod tests {
         for (values, want) in table {
             assert_eq!(odd_ones(values.iter().copied()), want, "{values:?}");
         }
+    }
+
+    #[test]
+    fn damage_is_not_called_a_difference() {
+        let differences = vec!["rotten".to_owned(), "missing".to_owned()];
+        let report =
+            Report { differences, damage: ["rotten".to_owned()].into(), ..Default::default() };
+        assert!(text(&report, false).ends_with("DAMAGED  rotten\nDIFFERENT  missing\n"));
     }
 
     #[test]
