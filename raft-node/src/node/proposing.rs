@@ -8,7 +8,7 @@ use crate::{
     raft::{compaction::LogSize, log_storage::RaftLog},
     replicas::Replica,
     runtime,
-    write::{compaction::Compactor, expiry::Expirer, retention, splits::Finisher},
+    write::{compaction::Compactor, expiry::Expirer, grace::Grace, retention, splits::Finisher},
 };
 
 impl<L: RaftLog + LogSize> Groups<L> {
@@ -19,11 +19,13 @@ impl<L: RaftLog + LogSize> Groups<L> {
         let group = replica.group();
         let proposer = &replica.proposer;
         let admission = &context.admission;
+        let grace = Grace::new(group, &replica.stamps);
         let retention = retention::run(
             group.clone(),
             proposer.clone(),
             admission.clone(),
             replica.stamps.clone(),
+            grace.clone(),
         );
         let compactor = Compactor {
             group: group.clone(),
@@ -31,6 +33,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
             admission: admission.clone(),
             disk: context.disk.clone(),
             stamps: replica.stamps.clone(),
+            grace: grace.clone(),
         };
         let expirer = Expirer {
             group: group.clone(),
@@ -53,6 +56,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
         replica.own([
             runtime::spawn(splits.run()),
             runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
+            edge.spawn(grace.watch(group.clone(), replica.contact.clone())),
             edge.spawn(retention),
             edge.spawn(compactor.run()),
             edge.spawn(expirer.run()),

@@ -14,7 +14,7 @@ use quorate_state_machine::{
 use super::{
     admission::{Admission, DiskAdmission},
     chores::Chore,
-    grace::{Grace, without_topics},
+    grace::Grace,
     proposer::Proposer,
     stamps::Stamps,
 };
@@ -39,15 +39,14 @@ pub struct Compactor {
     pub admission: Admission,
     pub disk: DiskAdmission,
     pub stamps: Arc<Stamps>,
+    pub grace: Arc<Grace>,
 }
 
 impl Compactor {
     /// Runs until the group's core stops.
     pub async fn run(self) {
-        let mut grace = Grace::default();
         while self.group.vitals().stopped.is_none() {
-            let topics_wait = grace.is_running(&self.group, &self.stamps);
-            let mut due = self.due(topics_wait).await.unwrap_or_else(|error| {
+            let mut due = self.due().await.unwrap_or_else(|error| {
                 tracing::error!(group = self.group.id.0, %error, "can't read which tables are due");
                 Vec::new()
             });
@@ -64,16 +63,17 @@ impl Compactor {
         }
     }
 
-    async fn due(&self, topics_wait: bool) -> Result<Vec<Incarnation>, ViewError> {
+    async fn due(&self) -> Result<Vec<Incarnation>, ViewError> {
         if self.group.role() != Role::Leader || self.group.state().level() < FormatLevel::SAFEGUARDS
         {
             return Ok(Vec::new());
         }
         let view = self.group.view()?;
         let until = self.stamps.date(&view);
+        let grace = self.grace.clone();
         let search = move || {
             let due = view.due_for_compaction(until)?;
-            if topics_wait { without_topics(&view, due, |table| *table) } else { Ok(due) }
+            grace.admit(&view, due, |table| *table)
         };
         runtime::blocking(search).await
     }

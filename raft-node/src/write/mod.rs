@@ -17,7 +17,7 @@ pub mod admission;
 mod chores;
 pub mod compaction;
 pub mod expiry;
-mod grace;
+pub mod grace;
 pub mod levels;
 mod outage;
 pub mod proposer;

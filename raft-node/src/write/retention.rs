@@ -24,7 +24,7 @@ use quorate_state_machine::{
 use super::{
     admission::Admission,
     chores::{Chore, Step},
-    grace::{Grace, without_topics},
+    grace::Grace,
     proposer::Proposer,
     stamps::Stamps,
 };
@@ -59,15 +59,19 @@ const _: () = assert!(STEP.as_millis() * (STEPS as u128) < EVERY.as_millis());
 type Due = (TimestampMs, LogName, Incarnation);
 
 /// Enforces the group's retention until its core stops.
-pub async fn run(group: Group, proposer: Proposer, admission: Admission, stamps: Arc<Stamps>) {
+pub async fn run(
+    group: Group,
+    proposer: Proposer,
+    admission: Admission,
+    stamps: Arc<Stamps>,
+    grace: Arc<Grace>,
+) {
     // Busy logs are due again at once, and are listed before all others. So each pass goes to the end of the list.
     let mut after = None;
-    let mut grace = Grace::default();
     while group.vitals().stopped.is_none() {
-        let topics_wait = grace.is_running(&group, &stamps);
         let leads = group.role() == Role::Leader && group.state().level() >= FormatLevel::RETENTION;
         let due = match leads {
-            true => due(&group, after, &stamps, topics_wait).await,
+            true => due(&group, after, &stamps, grace.clone()).await,
             false => Ok(Vec::new()),
         };
         let due = due.unwrap_or_else(|error| {
@@ -152,13 +156,13 @@ async fn due(
     group: &Group,
     after: Option<(TimestampMs, Incarnation)>,
     stamps: &Stamps,
-    topics_wait: bool,
+    grace: Arc<Grace>,
 ) -> Result<Vec<Due>, ViewError> {
     let view = group.view()?;
     let until = stamps.date(&view);
     let search = move || {
         let due = view.due(after, until, PAGE)?;
-        if topics_wait { without_topics(&view, due, |(.., log)| *log) } else { Ok(due) }
+        grace.admit(&view, due, |(.., log)| *log)
     };
     runtime::blocking(search).await
 }

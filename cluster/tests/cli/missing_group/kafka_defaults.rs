@@ -1,8 +1,10 @@
 //! A default for topics is raised while a group has no majority.
 
+use std::time::{Duration, Instant};
+
 use kafka_protocol::ResponseError::RequestTimedOut;
 
-use super::{apart, lose_group};
+use super::{apart, append, lose_group};
 use crate::{
     cluster::Cluster,
     kafka::{
@@ -66,4 +68,34 @@ fn no_default_changes_while_a_group_has_no_replica_that_names_its_topics() {
         refused.unwrap_err().1.contains("were not changed: no replica of group 2 answers")
     });
     assert!(has_age(&cluster, "here", 600_000));
+}
+
+#[test]
+fn a_group_whose_leader_has_survived_keeps_what_a_raised_default_keeps() {
+    let mut cluster = apart();
+    let gateway = Gateway::start(&cluster, &[]);
+    let admin = &mut Admin(gateway.connect());
+    assert_eq!(admin.alter_defaults(&[("log.retention.ms", SET, "15000")]), Ok(()));
+    assert_eq!(admin.create("yonder", 1, &[]), Ok(()));
+    cluster.ok(&["log", "create", "witness{yonder}", "--max-age", "15s"]);
+    let lead = ["member", "lead", "3", "--group", "2"];
+    cluster.wait("node 3 to lead", |c| c.quorate(&lead).status.success());
+    append(&cluster, "yonder", "kept");
+    append(&cluster, "witness{yonder}", "lost");
+    let written = Instant::now();
+
+    lose_group(&mut cluster);
+    let (_, message) = admin.alter_defaults(&[("log.retention.ms", SET, "900000")]).unwrap_err();
+    assert!(message.contains("are stored"), "{message}");
+    drop(gateway);
+    cluster.wait("the old age", |_| written.elapsed() > Duration::from_secs(18));
+    cluster.start_node(4);
+    cluster.wait("the trim of a log that was due later", |c| {
+        let described = c.quorate(&["log", "describe", "witness{yonder}", "--output", "json"]);
+        serde_json::from_slice(&described.stdout)
+            .is_ok_and(|log: serde_json::Value| log["start_offset"] == 1)
+    });
+    let _gateway = Gateway::start(&cluster, &[]);
+    cluster.wait("the new default", |c| has_age(c, "yonder", 900_000));
+    assert_eq!(cluster.ok(&["read", "yonder"]), "kept\n");
 }
