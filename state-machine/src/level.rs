@@ -196,6 +196,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Cursors, 2, FormatLevel::SERVICE), // with the lease of a lock whose cursor was deleted
     (Form::Archives, 1, FormatLevel::COPIES),
     (Form::Archives, 2, FormatLevel::SAFEGUARDS), // with partial topics
+    (Form::Archives, 3, FormatLevel::SERVICE),    // with a fingerprint
     (Form::Links, 1, FormatLevel::MIRRORS),
     (Form::Links, 2, FormatLevel::SAFEGUARDS), // with a topic's pattern
     (Form::Row, 1, FormatLevel::TABLES),
