@@ -14,7 +14,7 @@ Examples:
   quorate consume orders --cursor billing -- ./bill.sh {}
   quorate consume orders --cursor billing -- sh -c 'echo \"order: $1\"' sh {}
   quorate consume mails --cursor senders --shared --concurrency 8 --command-timeout 1m -- sendmail -t
-  quorate consume mails --cursor senders --shared --dead-letter '{mails}-failed' -- sendmail -t
+  quorate consume mails --cursor senders --shared --dead-letter 'mails-failed{mails}' -- sendmail -t
   quorate consume hooks --cursor send --shared --retry-after 1s..5m --postpone-on 75 -- ./send.sh
 
 Without a command, the records are printed and acknowledged. A command runs once for each record: \
@@ -91,7 +91,7 @@ pub struct ConsumeArgs {
     /// At a mirror, wait until this site writes the log, instead of failing
     #[arg(long)]
     pub wait_for_switch: bool,
-    /// Stop after this many records
+    /// Stop after this many records have succeeded; failed ones and dead letters don't count
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
     /// How long to wait before a failed record is delivered again; with a range such as 1s..5m, the

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `worker` | which record starts when, and what its result means |
 //! | `topic` | opens a topic's consumer, and reports on its partitions |
+//! | `dead_letters` | the advice when the dead-letter log is refused |
 //! | `job` | one run of the command, and stopping its process group |
 //! | `watchdog` | stops commands whose worker was killed |
 //! | `variables` | the command's environment |
 //! | `scripts` | refuses `{}` where a record would become code |
 
+mod dead_letters;
 mod job;
 mod scripts;
 mod topic;
@@ -32,7 +34,6 @@ use quorate_kit::{
     },
     sdk, views,
 };
-use quorate_proto::route::routing_key;
 
 use self::worker::Worker;
 pub use self::{topic::growth_notice, variables::key_file_variable};
@@ -187,7 +188,11 @@ async fn open(
         });
     }
     let consumer = consume.open().await.map_err(|error| match error.kind() {
-        ErrorKind::CrossGroup => Failure::from(error).advise(advice_on_dead_letter_log(log)),
+        ErrorKind::CrossGroup => Failure::from(error).advise(dead_letters::advice_on_group(log)),
+        ErrorKind::NotAllowed | ErrorKind::LogNotFound => match &args.dead_letter {
+            Some(target) => dead_letters::explain(error, log, target),
+            None => error.into(),
+        },
         ErrorKind::Fenced => {
             Failure::from(error).advise("choose a --dead-letter log that is not fenced")
         }
@@ -286,17 +291,4 @@ async fn flush(consumer: &Consumer, scope: Scope, output: Output) -> Result<(), 
         }
         flushed => Ok(flushed?),
     }
-}
-
-/// Suggests a name in the group of `log`. It begins like `log` if possible, so that a rule for a prefix covers both.
-fn advice_on_dead_letter_log(log: &str) -> String {
-    let names =
-        [format!("{log}-failed"), format!("{log}-failed{{{log}}}"), format!("{{{log}}}-failed")];
-    let Some(name) = names.iter().find(|name| routing_key(name) == routing_key(log)) else {
-        return "choose a queue and a --dead-letter log whose names have the same {tag}".into();
-    };
-    let name = quorate_kit::shell::operand(name);
-    format!(
-        "use a --dead-letter log with the same {{tag}}; create one with quorate log create {name}"
-    )
 }

@@ -84,6 +84,12 @@ fn a_tenant_may_create_the_dead_letter_log_of_the_hint() {
     let worked = work(hint.rsplit(' ').next().unwrap().trim_matches('\''));
     assert!(worked.status.success(), "{worked:?}");
 
+    let uncovered = text(&work("{ten.jobs}-failed").stderr);
+    assert_eq!(super::quoted_command(&uncovered), hint, "{uncovered}");
+    let missing = text(&work("ten.dead{ten.jobs}").stderr);
+    cluster.paste_ok(command_in(&missing, "quorate log create", "\n"));
+    cluster.ok(&["log", "describe", "ten.dead{ten.jobs}"]);
+
     let status = text(&run_as(&cluster, "ten", "status").stdout);
     assert!(
         status.contains("1 of 1 nodes answer") && status.contains("ask an operator"),
