@@ -263,7 +263,7 @@ impl<V: View> Reader<V> {
         retention: &Retention,
         stamp: Stamp,
     ) -> Result<Option<Offset>, ViewError> {
-        crate::retention::apply::preview(&self.view, name.as_str(), retention, stamp)
+        crate::retention::apply::preview(&self.view, name, retention, stamp)
     }
 
     /// Like [`Self::first_kept`], if no cursor held any records.

@@ -4,11 +4,12 @@ use bytes::Bytes;
 
 use crate::{
     apply::{Session, Trim},
+    archive,
     clock::Stamp,
     cursor,
     keys::{self, BatchKey},
     retention::{AT_ONCE, Retained, Retention, Slack, lock},
-    types::{Offset, TimestampMs},
+    types::{LogName, Offset, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -158,12 +159,19 @@ pub(super) fn decide<V: View>(
 /// `None`: there is no such log.
 pub(crate) fn preview<V: View>(
     view: &V,
-    name: &str,
+    log_name: &LogName,
     retention: &Retention,
     stamp: Stamp,
 ) -> Result<Option<Offset>, ViewError> {
     let mut session = session_at(view, stamp)?;
-    let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
+    let name = log_name.as_str();
+    let Some(mut log) = session.log(name)?.cloned() else { return Ok(None) };
+    // A first retention brings the archives' holds with it. The session is never committed.
+    let is_new = log.retained.map(|retained| retained.retention) != Some(*retention);
+    if is_new && !lock::has_chosen_retention(&session, name, &log) {
+        apply_to(&mut session, name, &mut log, Some(*retention))?;
+        archive::standing::hold_existing_log(&mut session, log_name, &log)?;
+    }
     Ok(Some(decide(&session, name, &log, retention, session.now())?.0.start))
 }
 

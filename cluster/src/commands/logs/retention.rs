@@ -110,6 +110,26 @@ async fn note_holds(client: &Client, log: &str, output: Output) {
     ));
 }
 
+/// How many records only holds keep after `policy` was set. A failure doesn't undo that change.
+async fn count_held(
+    client: &Client,
+    policy: &RetentionPolicy,
+    set: &Retained,
+    output: Output,
+) -> Option<u64> {
+    match client.preview_retention_and_holds(&set.log.name, policy).await {
+        Ok(preview) => {
+            let held = preview.held_records?;
+            let end = preview.retained.first_kept_offset + held;
+            Some(if held == 0 { 0 } else { end.saturating_sub(set.first_kept_offset) })
+        }
+        Err(error) => {
+            output.note(&format!("can't count the records that cursors hold: {}", error.message()));
+            None
+        }
+    }
+}
+
 /// Shows or changes a log's retention.
 pub(super) async fn run(
     client: &Client,
@@ -132,7 +152,12 @@ pub(super) async fn run(
         let preview = client.preview_retention_and_holds(name, &asked).await?;
         (preview.retained, preview.held_records)
     } else {
-        (client.set_retention_policy(name, new.as_ref(), Some(log.incarnation)).await?, None)
+        let set = client.set_retention_policy(name, new.as_ref(), Some(log.incarnation)).await?;
+        let held_records = match &new {
+            Some(policy) => count_held(client, policy, &set, output).await,
+            None => None,
+        };
+        (set, held_records)
     };
     if !dry_run {
         super::tables::note_retention(&log, output);

@@ -33,7 +33,11 @@ fn a_first_retention_drops_only_the_records_that_are_archived() {
     }
     append(&source, "l", 6);
     mirror.wait("the records", |c| c.next_offset("l") == 10);
-    source.ok(&["log", "retention", "l", "--max-records", "1"]);
+    for options in [&["--dry-run"][..], &[]] {
+        let said =
+            source.json(&[&["log", "retention", "l", "--max-records", "1"], options].concat());
+        assert_eq!([&said["records_that_go"], &said["held_records"]], [4, 5], "{options:?}");
+    }
     source.wait("the archived records expire", |c| start_offset(c, "l") > 0);
     assert_eq!(start_offset(&source, "l"), 4);
     assert_eq!(once(&source, &[]).0["records"], 6);
