@@ -131,7 +131,7 @@ impl Archive {
                 Err(_) => return Err(damage.into()),
             },
         };
-        Ok(Self { store, manifest: Arc::new(manifest) })
+        Ok(Self { store: store.with_archive(), manifest: Arc::new(manifest) })
     }
 
     /// Also opens an archive that has rounds but no intact manifest, for reading. Its ids are then
@@ -231,9 +231,19 @@ impl Archive {
         self.store.location()
     }
 
+    /// Fails if the disk of the archive's folder was unmounted. It makes no request to a bucket.
+    pub async fn check_mounted(&self) -> Result<()> {
+        self.store.check_mounted().await
+    }
+
+    /// The archive that is in this one's place by now.
+    pub async fn reopen(&self) -> Result<Self> {
+        Self::open(self.store.clone()).await
+    }
+
     /// Fails if the archive was removed, unmounted or replaced since it was opened.
     pub(crate) async fn check_present(&self) -> Result<()> {
-        if Self::open(self.store.clone()).await?.manifest.id != self.manifest.id {
+        if self.reopen().await?.manifest.id != self.manifest.id {
             return Err(not_an_archive(&self.store, "another one has replaced it. Start again"));
         }
         Ok(())

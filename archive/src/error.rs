@@ -37,6 +37,11 @@ pub enum Error {
     #[error("{location} is not an archive: {problem}")]
     NotAnArchive { location: String, problem: String },
     #[error(
+        "the archive has disappeared from {location}, so its disk is probably not mounted. Nothing \
+         is written there. Mount the disk"
+    )]
+    Unmounted { location: String },
+    #[error(
         "{location} is the archive of cluster {archive}, but this is cluster {cluster}. Choose \
          an empty folder or prefix. If this cluster has replaced that one permanently, see `quorate \
          archive adopt --help`"

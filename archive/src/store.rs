@@ -6,6 +6,7 @@ pub(crate) mod failure;
 mod fingerprint;
 mod http;
 mod location;
+mod mount;
 mod owner;
 mod private;
 mod rotation;
@@ -78,6 +79,8 @@ pub struct Store {
     location: Arc<str>,
     folder: Option<Arc<std::path::Path>>,
     single_writer: bool,
+    /// An archive was opened here, so a folder without one is a mount point without its disk.
+    has_archive: bool,
 }
 
 impl fmt::Debug for Store {
@@ -96,6 +99,7 @@ impl Store {
             location: location.into(),
             folder: None,
             single_writer: false,
+            has_archive: false,
         }
     }
 
@@ -109,6 +113,15 @@ impl Store {
         failure::classify(&self.location, error)
     }
 
+    /// An object counts as missing only while the rest of its archive is there.
+    async fn found<T>(&self, result: object_store::Result<T>) -> Result<Option<T>> {
+        let found = self.optional(result)?;
+        if found.is_none() {
+            self.check_mounted().await?;
+        }
+        Ok(found)
+    }
+
     fn optional<T>(&self, result: object_store::Result<T>) -> Result<Option<T>> {
         match result {
             Ok(value) => Ok(Some(value)),
@@ -119,7 +132,7 @@ impl Store {
 
     pub(crate) async fn get(&self, name: &str) -> Result<Option<Bytes>> {
         let path = Path::from(name);
-        match self.optional(async { self.objects.get(&path).await?.bytes().await }.await) {
+        match self.found(async { self.objects.get(&path).await?.bytes().await }.await).await {
             // In a folder, a single file can have the wrong owner.
             Err(Error::Denied { location, detail }) if self.folder.is_some() => {
                 Err(Error::Denied { location, detail: format!("{name}: {detail}") })
@@ -131,7 +144,7 @@ impl Store {
     /// As much of the range as the object has.
     pub(crate) async fn get_range(&self, name: &str, range: Range<u64>) -> Result<Option<Bytes>> {
         let path = Path::from(name);
-        match self.optional(self.objects.get_range(&path, range.clone()).await) {
+        match self.found(self.objects.get_range(&path, range.clone()).await).await {
             // Stores refuse a range that begins after the end, each in its own way.
             Err(error @ Error::Failed { .. }) => match self.objects.head(&path).await {
                 Ok(object) if object.size <= range.start => Ok(Some(Bytes::new())),
@@ -148,7 +161,7 @@ impl Store {
             Err(error) if matches!(failure::status(&error), Some(400 | 403)) => {
                 Ok(self.optional(self.objects.get_range(&path, 0..1).await)?.is_some())
             }
-            found => Ok(self.optional(found)?.is_some()),
+            found => Ok(self.found(found).await?.is_some()),
         }
     }
 
@@ -189,6 +202,7 @@ impl Store {
     }
 
     pub(crate) async fn put(&self, name: &str, bytes: Bytes) -> Result<()> {
+        self.check_mounted().await?;
         self.put_as(name, bytes, PutMode::Overwrite).await.map_err(|error| self.error(&error))
     }
 
@@ -200,6 +214,7 @@ impl Store {
             }
             return self.put(name, bytes).await.map(|()| true);
         }
+        self.check_mounted().await?;
         let mut pauses = CONFLICT_PAUSES_MS.into_iter().map(Duration::from_millis);
         loop {
             match self.put_as(name, bytes.clone(), PutMode::Create).await {

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, iter::once};
 
 use crate::{
-    admin::v1::{Alarm, StatusResponse},
+    admin::v1::{Alarm, Protection, StatusResponse},
     groups, protection, services,
 };
 
@@ -106,11 +106,20 @@ fn is_disproved<'a>(
 }
 
 /// Whether one of the `raised` alarms names the cause of this one.
-fn is_symptom(alarm: &Alarm, raised: &[Alarm], groups: &[groups::Group<'_>]) -> bool {
+fn is_symptom(
+    alarm: &Alarm,
+    raised: &[Alarm],
+    groups: &[groups::Group<'_>],
+    protections: &[&Protection],
+) -> bool {
     let has = |name: &str, node_id: u64| {
         raised.iter().any(|other| other.name == name && other.node_id == node_id)
     };
     match alarm.name.as_str() {
+        "archive_behind" => {
+            raised.iter().any(|other| other.name == NO_LEADER)
+                && protection::are_behind_for_missing_groups(protections)
+        }
         "damage_repaired" => has(DATA_DAMAGED, alarm.node_id),
         "voters_missing" => groups.iter().any(|group| {
             let down = group.voters.iter().filter(|node| group.down.contains(node));
@@ -149,7 +158,8 @@ pub fn joined<'a>(statuses: impl Iterator<Item = &'a StatusResponse> + Clone) ->
     }
     let raised: Vec<Alarm> = alarms.into_values().collect();
     let groups = groups::joined(statuses.clone());
-    let causes = raised.iter().filter(|alarm| !is_symptom(alarm, &raised, &groups));
+    let protections = protection::of_nodes(statuses.clone());
+    let causes = raised.iter().filter(|alarm| !is_symptom(alarm, &raised, &groups, &protections));
     let mut alarms: Vec<Alarm> = causes.cloned().collect();
     alarms.extend(statuses.clone().filter_map(|node| broken_links(node, statuses.clone())));
     alarms.sort_by_key(|alarm| (!alarm.critical, alarm.since_ms));

@@ -16,6 +16,9 @@ pub const BEHIND: &str = "behind";
 /// The kind of the shortfall that all archivers of an archive, or all runners of a link, are silent.
 pub const SILENT: &str = "silent";
 
+/// The kind of the shortfall that an archive's last round has left out logs of some groups.
+pub const MISSING_GROUPS: &str = "missing_groups";
+
 /// The first format level whose releases report protections.
 const FIRST_LEVEL: u32 = 15;
 
@@ -82,6 +85,35 @@ pub fn is_failing<'a>(
     served.iter().flat_map(|one| &one.shortfalls).all(|shortfall| shortfall.kind != BEHIND)
 }
 
+/// The services to show: those of [`services::joined`], except for a silent archiver or runner whose
+/// archive was forgotten or whose link was deleted.
+#[must_use]
+pub fn listed_services<'a>(
+    statuses: impl Iterator<Item = &'a StatusResponse> + Clone,
+) -> Vec<Service<'a>> {
+    let mut listed = services::joined(statuses.clone());
+    let knows_archives = |status: &StatusResponse| {
+        status.supported_level >= FIRST_LEVEL && status.groups.iter().any(|group| group.group == 0)
+    };
+    if statuses.clone().any(knows_archives) {
+        let protections = of_nodes(statuses);
+        listed.retain(|service| {
+            !service.is_silent()
+                || is_failing(service, protections.iter().copied())
+                || protections.iter().any(|protection| works_for(service, protection))
+        });
+    }
+    listed
+}
+
+/// Whether some archives are behind, and all of them lack groups.
+pub(crate) fn are_behind_for_missing_groups(protections: &[&Protection]) -> bool {
+    let has = |one: &Protection, kind: &str| one.shortfalls.iter().any(|it| it.kind == kind);
+    let archives = protections.iter().filter(|one| one.kind() == ServiceKind::Archiver);
+    let behind: Vec<_> = archives.filter(|one| has(one, BEHIND)).collect();
+    !behind.is_empty() && behind.iter().all(|one| has(one, MISSING_GROUPS))
+}
+
 /// The archives of the node that has applied the most of group 0, because the others may lack
 /// reports, and the links of all nodes, because each has its own proofs of age.
 pub(crate) fn of_nodes<'a>(
@@ -102,11 +134,20 @@ pub(crate) fn of_nodes<'a>(
 /// What the services of one archive or link show against it.
 fn of_services<'a>(kind: ServiceKind, services: &[Service<'a>]) -> Vec<Finding<'a>> {
     if !services.is_empty() && services.iter().all(Service::is_silent) {
-        let noun = if kind == ServiceKind::Archiver { "archiver" } else { "runner" };
+        let (problem, action) = match kind {
+            ServiceKind::Archiver => (
+                "Its archiver has crashed, hangs, or can't call the cluster.",
+                "Check the archiver's log, and start it again.",
+            ),
+            _ => (
+                "Its runner has crashed, hangs, can't call the cluster, or has exited because the link was deleted at the other site.",
+                "Check the runner's log. Start it again, or delete the link here too.",
+            ),
+        };
         let shortfall = Shortfall {
             kind: SILENT.to_owned(),
-            problem: format!("Its {noun} has crashed, hangs, or can't call the cluster."),
-            action: format!("Check the {noun}'s log, and start it again."),
+            problem: problem.to_owned(),
+            action: action.to_owned(),
         };
         return vec![Finding { shortfall, reporter: None }];
     }

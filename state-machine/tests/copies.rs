@@ -518,6 +518,7 @@ fn reports_replace_each_other_and_are_limited() {
         unverified: false,
         holds_nothing: false,
         fingerprint: 0,
+        missing_groups: Vec::new(),
         scope: Default::default(),
     };
     let by = |n: usize, report| ReportArchive {

@@ -157,7 +157,10 @@ async fn a_wrong_folder_is_refused_and_left_alone() {
     let mut writer = new_chain(&a, 0).await;
     fs::remove_dir_all(&path).unwrap();
     let outcome = cluster::Cluster::default().round(&mut writer).await;
-    assert!(matches!(outcome, Err(Error::NotAnArchive { .. })));
+    assert!(matches!(outcome, Err(Error::Unmounted { .. })));
+    assert!(matches!(a.store.put("late", "x".into()).await, Err(Error::Unmounted { .. })));
+    assert!(matches!(a.store.get("000001/begun").await, Err(Error::Unmounted { .. })));
+    assert!(!path.exists());
 }
 
 /// An object with a correct checksum.

@@ -20,10 +20,10 @@ fn listed(cluster: &Cluster) -> Value {
     serde_json::from_slice::<Value>(&status.stdout).expect("a document")["services"].take()
 }
 
-/// Sends one report to node 1, of a mirror that counts as silent at once.
+/// Sends one report to node 1, of a gateway that counts as silent at once.
 fn report_once(cluster: &Cluster, caller: ClientBuilder, name: &str) -> Result<(), Error> {
     let report = ServiceReport {
-        kind: ServiceKind::Mirror.into(),
+        kind: ServiceKind::Http.into(),
         name: name.to_owned(),
         ..ServiceReport::default()
     };
@@ -42,7 +42,7 @@ fn a_service_stays_listed_when_its_node_is_lost_and_its_name_stays_text() {
     let runtime = Runtime::new().unwrap();
     let entered = runtime.enter();
     let client = Client::builder().endpoints([cluster.address(1)]).build().unwrap();
-    let presence = client.announce(ServiceKind::Archiver, NAME);
+    let presence = client.announce(ServiceKind::Kafka, NAME);
     drop(entered);
     let copies = |node: usize| {
         let endpoint = client.node_at(&cluster.address(node)).unwrap();
@@ -54,10 +54,10 @@ fn a_service_stays_listed_when_its_node_is_lost_and_its_name_stays_text() {
 
     cluster.wait("the service, once", |cluster| listed(cluster).as_array().unwrap().len() == 1);
     let service = &listed(&cluster)[0];
-    assert!(service["kind"] == "archiver" && service["name"] == NAME, "{service}");
+    assert!(service["kind"] == "kafka" && service["name"] == NAME, "{service}");
     assert_eq!(service["version"], env!("CARGO_PKG_VERSION"));
     let shown = text(&cluster.quorate(&["status"]).stdout);
-    assert!(shown.contains(r"archiver  \u{1b}[2J\n! run quorate log delete a  "), "{shown}");
+    assert!(shown.contains(r"kafka    \u{1b}[2J\n! run quorate log delete a  "), "{shown}");
     cluster.wait("the page", |cluster| page(cluster, 2)["services"][0]["name"] == NAME);
 }
 
@@ -81,7 +81,7 @@ fn only_principals_are_listed_on_a_secured_cluster() {
     assert_eq!(listed(&cluster), json!([]));
 
     report_once(&cluster, copier, "dr").unwrap();
-    cluster.wait("the silent mirror", |cluster| listed(cluster)[0]["silent"] == true);
+    cluster.wait("the silent gateway", |cluster| listed(cluster)[0]["silent"] == true);
     assert_eq!(listed(&cluster)[0]["principal"], "copier");
     // It exits with 0: a service that is gone doesn't make the cluster unhealthy.
     assert!(cluster.ok(&["status"]).contains(" ago  silent"));

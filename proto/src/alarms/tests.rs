@@ -1,6 +1,6 @@
 use super::*;
 use crate::{
-    admin::v1::{GroupStatus, ServiceReport, ServiceStatus},
+    admin::v1::{GroupStatus, ServiceKind, ServiceReport, ServiceStatus, Shortfall},
     v1::Role,
 };
 
@@ -108,4 +108,22 @@ fn a_service_that_another_node_hears_raises_no_alarm() {
     assert_eq!(shown(&nodes), ["service_failing 0"]);
     nodes[1].services = heard(5);
     assert_eq!(shown(&nodes), [""; 0]);
+}
+
+#[test]
+fn an_archive_that_waits_for_a_group_adds_no_alarm_to_its_outage() {
+    let archive = |kinds: &[&str]| {
+        let shortfall = |kind: &&str| Shortfall { kind: (*kind).to_owned(), ..Default::default() };
+        let shortfalls = kinds.iter().map(shortfall).collect();
+        Protection { kind: ServiceKind::Archiver.into(), shortfalls, ..Default::default() }
+    };
+    let mut nodes = cluster();
+    nodes[0].supported_level = 15;
+    nodes[0].protections = vec![archive(&[protection::MISSING_GROUPS, protection::BEHIND])];
+    nodes[0].alarms = vec![alarm("archive_behind", 0, 0, false)];
+    assert_eq!(shown(&nodes), ["archive_behind 0"], "the group is back");
+    nodes[0].alarms.push(Alarm { group: Some(7), ..alarm(NO_LEADER, 0, 0, true) });
+    assert_eq!(shown(&nodes), ["no_leader 0"]);
+    nodes[0].protections.push(archive(&[protection::BEHIND]));
+    assert_eq!(shown(&nodes), ["no_leader 0", "archive_behind 0"]);
 }

@@ -89,3 +89,21 @@ fn a_dead_service_raises_its_alarm_unless_another_one_says_so() {
         assert_eq!(is_failing(&listed[0], &protection), expected, "{what}");
     }
 }
+
+#[test]
+fn a_silent_service_leaves_the_list_with_its_archive_or_link() {
+    use ServiceKind::{Archiver, Kafka, Mirror};
+    let count = |kind, heard_ago_ms, node: StatusResponse| {
+        let nodes = [StatusResponse { services: vec![service(kind, heard_ago_ms, &[])], ..node }];
+        listed_services(nodes.iter()).len()
+    };
+    let empty = || node(1, Vec::new());
+    for kind in [Archiver, Mirror] {
+        assert_eq!(count(kind, OVERDUE, empty()), 0);
+        assert_eq!(count(kind, HEARD, empty()), 1);
+        assert_eq!(count(kind, OVERDUE, node(1, vec![protection(kind, &[BEHIND])])), 1);
+        let earlier_release = StatusResponse { supported_level: 14, ..empty() };
+        assert_eq!(count(kind, OVERDUE, earlier_release), 1);
+    }
+    assert_eq!(count(Kafka, OVERDUE, empty()), 1);
+}

@@ -110,11 +110,11 @@ alarms! {
         "A mirror's copies are older than its link allows, or their age has been unknown for that long; a source has had no contact with its mirror for that long, or refuses appends because its mirror is behind; or a site was promoted by force, and the other has not rejoined."
         "Run `quorate mirror status`. If the mirror is behind, start its runner or repair the network between the sites. After a forced promotion, run `quorate mirror rejoin LINK --from OTHER_PROFILE --save-lost DIR`.";
     ArchiveBehind: "archive_behind" false 0
-        "An archive's exposure exceeds its limit (`--alarm-after`): the archiver is down, or can't write to its store."
-        "Start the archiver, or check its log. If the archive is retired, run `quorate archive forget NAME`.";
+        "An archive's exposure exceeds its limit (`--alarm-after`): the archiver is down, can't write to its store, or can't read a group."
+        "Check the archiver's log for the cause, and start the archiver if it isn't running. If the archive is retired, run `quorate archive forget NAME`.";
     ServiceFailing: "service_failing" false 10
         "A gateway, an archiver or a mirror's runner has been silent for 20 s without being stopped, or reports that it can't do a part of its work. A silent one is forgotten after an hour, and doesn't count while its archive or link is behind."
-        "`quorate status` names the service, and says what it can't do. Check the log of a silent one, and start it again.";
+        "Find the service in the table of services, and check its log for the cause. Start it if it isn't running.";
     ArchiveGap: "archive_gap" false 0
         "Records were trimmed or expired before they were archived."
         "See which records are missing with `quorate archive status URL`, then run `quorate archive accept-gap URL`.";

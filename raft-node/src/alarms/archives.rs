@@ -3,7 +3,7 @@
 //! Only the leader of that group raises their alarms. A follower may lack the latest report, and would then raise an
 //! alarm for an archive that is current.
 
-use quorate_proto::protection::BEHIND;
+use quorate_proto::{groups::name_groups, protection::BEHIND};
 use quorate_state_machine::archive::Report;
 use serde::Serialize;
 
@@ -37,6 +37,9 @@ pub struct Archive {
     /// It may hold records back, and no archiver seems to move its holds.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub forgotten: bool,
+    /// The groups of which its last round has left out some or all logs.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub missing_groups: Vec<u32>,
 }
 
 impl Archive {
@@ -51,6 +54,7 @@ impl Archive {
             partial_topics: report.partial_topics,
             unverified: report.unverified,
             forgotten: false,
+            missing_groups: report.missing_groups.clone(),
         }
     }
 
@@ -58,7 +62,14 @@ impl Archive {
     fn behind(&self) -> Option<String> {
         let is_behind = self.exposure_ms > self.max_exposure_ms?;
         let exposure = rounded(self.exposure_ms);
-        is_behind.then(|| format!("is up to {exposure} behind, going by its last report"))
+        let cause = self.left_out().map(|clause| format!(", and {clause}")).unwrap_or_default();
+        is_behind.then(|| format!("is up to {exposure} behind, going by its last report{cause}"))
+    }
+
+    /// This raises no alarm, because an unavailable or damaged group has its own.
+    pub(super) fn left_out(&self) -> Option<String> {
+        let groups = &self.missing_groups;
+        (!groups.is_empty()).then(|| format!("lacks records of {}", name_groups(groups)))
     }
 
     fn incomplete(&self) -> Option<String> {
@@ -183,6 +194,7 @@ mod tests {
             holds_nothing: false,
             scope: Default::default(),
             fingerprint: 0,
+            missing_groups: Vec::new(),
         }
     }
 
@@ -200,6 +212,14 @@ mod tests {
         );
         assert_eq!(at(u64::MAX, 0), [""; 0], "it has no limit");
         assert_eq!(at(0, 60_000), [""; 0], "this clock is behind that of the report");
+    }
+
+    #[test]
+    fn an_archive_that_is_behind_names_the_groups_that_it_lacks() {
+        let report = Report { missing_groups: vec![3], ..report(60_000, 0, false) };
+        assert_eq!(texts(&[Archive::of("a", &report, 1_000_000)]), [""; 0]);
+        let raised = texts(&[Archive::of("a", &report, 1_600_000)]);
+        assert!(raised[0].ends_with(", and lacks records of group 3."), "{raised:?}");
     }
 
     #[test]

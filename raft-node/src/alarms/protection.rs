@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use quorate_proto::{
     admin::v1::{Protection, ServiceKind, ServiceStatus, Shortfall, StatusResponse},
-    protection::{BEHIND, is_failing},
+    protection::{BEHIND, MISSING_GROUPS, is_failing},
     services,
 };
 
@@ -22,12 +22,17 @@ const STALE_AFTER_MS: u64 = 300_000;
 
 const CHECK_RUNNER: &str = "Run `quorate mirror status`, and check that the link's runner works.";
 
+const AWAIT_GROUPS: &str = "Resolve any alarm about those groups. A running archiver then catches \
+                            up; one with --once has to run again.";
+
 /// `clause` completes a sentence about the archive or the link.
 fn shortfall(kind: &str, clause: &str, action: &str) -> Shortfall {
     Shortfall { kind: kind.to_owned(), problem: format!("It {clause}."), action: action.to_owned() }
 }
 
 pub(super) fn of_archive(archive: &Archive) -> Protection {
+    let left_out =
+        archive.left_out().map(|clause| shortfall(MISSING_GROUPS, &clause, AWAIT_GROUPS));
     let shortfalls = CHECKS.iter().filter_map(|check| {
         Some(shortfall(check.kind, &(check.problem)(archive)?, check.alarm.action()))
     });
@@ -35,7 +40,7 @@ pub(super) fn of_archive(archive: &Archive) -> Protection {
         kind: ServiceKind::Archiver.into(),
         name: archive.name.clone(),
         location: archive.location.clone().unwrap_or_default(),
-        shortfalls: shortfalls.collect(),
+        shortfalls: left_out.into_iter().chain(shortfalls).collect(),
     }
 }
 
@@ -60,7 +65,21 @@ fn lag(link: &Link, node: NodeId, unknown_ms: u64) -> Option<Shortfall> {
         max_silence_ms: link.max_silence_ms.or(Some(STALE_AFTER_MS)),
         ..link.clone()
     };
-    Some(shortfall("stale", &with_limits.trouble(node, unknown_ms)?, CHECK_RUNNER))
+    if let Some(clause) = with_limits.trouble(node, unknown_ms) {
+        return Some(shortfall("stale", &clause, CHECK_RUNNER));
+    }
+    if link.no_contact_yet {
+        let clause = format!("has had no contact with its mirror on node {node} yet");
+        return Some(shortfall("unproven", &clause, CHECK_RUNNER));
+    }
+    let limit_ms = link.max_silence_ms.unwrap_or(STALE_AFTER_MS);
+    (link.reported_lag_ms? > limit_ms).then(|| {
+        let limit = rounded(limit_ms);
+        let clause = format!("may be more than {limit} behind, going by its runner's reports");
+        let action = "Check that every group of both sites has a leader. The runner's log, and the \
+                      link's status at the mirror, say what it can't copy.";
+        shortfall("mirror_behind", &clause, action)
+    })
 }
 
 /// `unknown_ms`: for how long this `node` has known no age of the link.
@@ -77,7 +96,8 @@ pub(super) fn of_link(link: &Link, node: NodeId, unknown_ms: u64) -> Protection 
     }
     if link.has_replaced_cursors {
         let clause = "has replaced cursors of the mirror with the source's of the same names";
-        let action = "`quorate mirror status` says where their consumers can continue.";
+        let action = "`quorate mirror status` says where their consumers can continue. This ends when \
+                      you have moved other cursors there, when this site becomes the source, or after a day.";
         shortfalls.push(shortfall("cursor_conflict", clause, action));
     }
     if link.has_partial_topic {
@@ -143,9 +163,18 @@ mod tests {
             max_age_ms,
             ..Link::default()
         };
+        let reported = |lag_ms, max_silence_ms| Link {
+            reported_lag_ms: Some(lag_ms),
+            max_silence_ms,
+            ..source()
+        };
         let suspended = Link { suspended_max_loss_ms: Some(30_000), ..source() };
-        let table: [(Link, &[&str]); 11] = [
+        let table: [(Link, &[&str]); 15] = [
             (source(), &[]),
+            (Link { no_contact_yet: true, ..source() }, &["unproven"]),
+            (reported(10, Some(10)), &[]),
+            (reported(11, Some(10)), &["mirror_behind"]),
+            (reported(STALE_AFTER_MS + 1, None), &["mirror_behind"]),
             (copy(Some(5), None), &[]),
             (copy(Some(STALE_AFTER_MS + 1), Some(u64::MAX)), &[]),
             (copy(Some(11), Some(10)), &["behind"]),

@@ -1,6 +1,6 @@
 //! The commands about archives.
 
-use super::{FORM, FORM_FINGERPRINT, FORM_LONG, Patterns, Report, row, scope};
+use super::{FORM, FORM_FINGERPRINT, FORM_LONG, FORM_MISSING_GROUPS, Patterns, Report, row, scope};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -20,7 +20,7 @@ const REPORT: u8 = 28;
 const SET_READS: u8 = 29;
 /// [`REPORT`], with a scope and the long form of a report.
 const REPORT_LONG: u8 = 63;
-/// [`REPORT_LONG`], with a report that has a fingerprint.
+/// [`REPORT_LONG`], with a report that has a fingerprint or missing groups.
 const REPORT_FINGERPRINT: u8 = 80;
 
 /// Records an archiver's report. Only group 0 gets these.
@@ -44,7 +44,7 @@ impl Replicated for ReportArchive {
 
     fn encode(&self, out: &mut impl Output) {
         let kind = match self.report.as_ref().map_or(FORM, Report::form) {
-            FORM_FINGERPRINT => REPORT_FINGERPRINT,
+            FORM_FINGERPRINT | FORM_MISSING_GROUPS => REPORT_FINGERPRINT,
             FORM if self.scope.is_empty() => REPORT,
             _ => REPORT_LONG,
         };
@@ -60,7 +60,7 @@ impl Replicated for ReportArchive {
     fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
         let name = super::name(input)?;
         let form = match kind {
-            REPORT_FINGERPRINT => FORM_FINGERPRINT,
+            REPORT_FINGERPRINT => FORM_MISSING_GROUPS,
             REPORT_LONG => FORM_LONG,
             _ => FORM,
         };

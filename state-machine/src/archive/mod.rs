@@ -6,7 +6,7 @@ pub(crate) mod standing;
 
 pub use self::scope::Patterns;
 use crate::{
-    codec::{Input, Malformed, Output, put_text, put_varint},
+    codec::{Input, Malformed, Output, list, put_text, put_varint},
     types::TimestampMs,
 };
 
@@ -18,6 +18,8 @@ const FORM: u8 = 1;
 const FORM_LONG: u8 = 2;
 /// The same with a fingerprint.
 const FORM_FINGERPRINT: u8 = 3;
+/// The same with missing groups.
+const FORM_MISSING_GROUPS: u8 = 4;
 
 /// An archiver's last report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,12 +42,16 @@ pub struct Report {
     pub scope: Patterns,
     /// Lets a later archiver recognize the archive's place; 0: none.
     pub fingerprint: u64,
+    /// The groups of which the last round has left out some or all logs.
+    pub missing_groups: Vec<u32>,
 }
 
 impl Report {
     fn form(&self) -> u8 {
         let has_flags = self.unverified || self.holds_nothing;
-        if self.fingerprint != 0 {
+        if !self.missing_groups.is_empty() {
+            FORM_MISSING_GROUPS
+        } else if self.fingerprint != 0 {
             FORM_FINGERPRINT
         } else if self.partial_topics > 0 || has_flags || !self.scope.is_empty() {
             FORM_LONG
@@ -70,6 +76,10 @@ impl Report {
         if self.form() >= FORM_FINGERPRINT {
             put_varint(out, self.fingerprint);
         }
+        if self.form() >= FORM_MISSING_GROUPS {
+            put_varint(out, self.missing_groups.len() as u64);
+            self.missing_groups.iter().for_each(|group| put_varint(out, (*group).into()));
+        }
     }
 
     fn read(input: &mut Input<'_>, highest_form: u8) -> Result<Self, Malformed> {
@@ -85,13 +95,22 @@ impl Report {
             holds_nothing: form >= FORM_LONG && input.flag()?,
             scope: if form >= FORM_LONG { Patterns::read(input)? } else { Patterns::default() },
             fingerprint: if form >= FORM_FINGERPRINT { input.varint()? } else { 0 },
+            missing_groups: if form >= FORM_MISSING_GROUPS {
+                list(input, group)?
+            } else {
+                Vec::new()
+            },
         })
     }
 }
 
+fn group(input: &mut Input<'_>) -> Result<u32, Malformed> {
+    u32::try_from(input.varint()?).map_err(|_| Malformed("no number of a group"))
+}
+
 /// The row with all reports, sorted by name.
 pub(crate) mod row {
-    use super::{FORM, FORM_FINGERPRINT, Input, Malformed, Report, put_text};
+    use super::{FORM, FORM_MISSING_GROUPS, Input, Malformed, Report, put_text};
     use crate::cursor::CursorName;
 
     pub(crate) fn encode(reports: &[(CursorName, Report)]) -> Vec<u8> {
@@ -105,7 +124,7 @@ pub(crate) mod row {
 
     pub(crate) fn decode(row: Option<&[u8]>) -> Result<Vec<(CursorName, Report)>, Malformed> {
         let (mut input, mut reports) = (Input(row.unwrap_or(&[FORM])), Vec::new());
-        let form = input.version_up_to(FORM_FINGERPRINT)?;
+        let form = input.version_up_to(FORM_MISSING_GROUPS)?;
         while !input.0.is_empty() {
             reports.push((super::name(&mut input)?, Report::read(&mut input, form)?));
         }

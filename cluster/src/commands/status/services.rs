@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_kit::output::{Align, Cell, Style, Table, records::escaped, units};
-use quorate_proto::services::joined;
+use quorate_proto::protection::listed_services;
 use serde::Serialize;
 
 use super::super::nodes::{NodeAnswer, answered};
@@ -23,7 +23,7 @@ pub(super) struct ServiceView<'a> {
 }
 
 pub(super) fn views(answers: &[NodeAnswer]) -> Vec<ServiceView<'_>> {
-    let views = joined(answered(answers)).into_iter().map(|service| ServiceView {
+    let views = listed_services(answered(answers)).into_iter().map(|service| ServiceView {
         kind: service.report.kind().label(),
         name: &service.report.name,
         host: &service.report.host,

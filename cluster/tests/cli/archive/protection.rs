@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf, process::Stdio};
 
 use quorate_client::copy::{Cut, KnownLog, Open};
 
-use super::{append, folder, is_held};
+use super::{Service, append, folder, is_held};
 use crate::{
     access::with_token,
     advice::{command_in, quoted_command},
@@ -62,6 +62,27 @@ fn no_second_archive_begins_below_an_empty_mount_point() {
     cluster.fails(&nightly, 1);
     cluster.ok(&[&nightly[..], &["--new-archive"]].concat());
     assert_eq!(holds(&cluster, "l"), 2);
+}
+
+#[test]
+fn a_running_archiver_writes_nothing_until_its_disk_is_back() {
+    let cluster = Cluster::of(1);
+    append(&cluster, "l", 1);
+    let mut service = Service::start(&cluster, &[]);
+    service.wait(&cluster, "the first round", |round| round["round"] == 1);
+    // Unlike an unmounting, a renaming can interrupt a write. The first verification is the last one.
+    cluster.wait("the verification", |c| super::offline(c, "status").1["restorable"] == true);
+
+    let disk = cluster.path("disk");
+    fs::rename(folder(&cluster), &disk).unwrap();
+    append(&cluster, "l", 3);
+    cluster.wait("the shortfall", |c| shortfalls(c) == ["unmounted"]);
+    assert!(!cluster.path("backup").exists());
+    assert!(service.warnings().contains("not mounted"), "{}", service.warnings());
+
+    fs::rename(&disk, folder(&cluster)).unwrap();
+    service.wait(&cluster, "the records", |round| round["records"] == 3 && round["chain"] == 1);
+    cluster.wait("the protection", |c| shortfalls(c).is_empty());
 }
 
 #[test]

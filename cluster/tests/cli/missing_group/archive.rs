@@ -4,10 +4,36 @@ use std::fs;
 
 use quorate_kit::output::units::now_ms;
 use quorate_local::Process;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{append, fails_with, lose_group, with_logs};
 use crate::{cluster::Cluster, placement_services::group_of};
+
+/// The problems that `quorate status` shows for the archive, during an outage too.
+fn problems(cluster: &Cluster) -> Vec<String> {
+    let status = cluster.quorate(&["status", "--output", "json"]);
+    let status: Value = serde_json::from_slice(&status.stdout).expect("a document");
+    let shortfalls = status["protection"][0]["shortfalls"].as_array().into_iter().flatten();
+    shortfalls.map(|one| one["problem"].as_str().expect("a text").to_owned()).collect()
+}
+
+#[test]
+fn a_run_without_a_group_protects_only_after_a_run_with_it() {
+    const LACKING: [&str; 1] = ["It lacks records of group 2."];
+    let mut cluster = with_logs();
+    crate::large_records::await_level(&cluster);
+    lose_group(&mut cluster);
+    let folder = cluster.path("archive").display().to_string();
+    let once = ["archive", "run", "--to", &folder, "--once"];
+    fails_with(&cluster, &[&once[..], &["--timeout", "3s"]].concat(), "group 2 is unavailable");
+    cluster.wait("the shortfall", |c| problems(c) == LACKING);
+
+    cluster.start_node(4);
+    cluster.wait("the group", |c| c.quorate(&["read", "yonder"]).status.success());
+    assert_eq!(problems(&cluster), LACKING);
+    cluster.wait("a whole run", |c| c.quorate(&once).status.success());
+    cluster.wait("the protection", |c| problems(c).is_empty());
+}
 
 #[test]
 fn the_other_groups_are_archived_and_the_missing_one_keeps_its_last_copy() {

@@ -1,5 +1,7 @@
 //! Archivers' reports, holds and questions, and the setting for reads from an archive.
 
+use std::collections::BTreeSet;
+
 use quorate_proto::copy::v1::{
     HoldNewLogsRequest, HoldNewLogsResponse, HoldingArchive, InspectRequest, InspectResponse,
     ReportArchiveRequest, ReportArchiveResponse, SetArchiveReadsRequest, SetArchiveReadsResponse,
@@ -10,7 +12,7 @@ use quorate_state_machine::{
     command::{HoldNewLogs, ReportArchive, SetArchiveReads},
     cursor::CursorName,
     level::FormatLevel,
-    limits::MAX_PATTERNS,
+    limits::{MAX_GROUPS, MAX_PATTERNS},
     types::{Incarnation, TimestampMs},
 };
 
@@ -34,9 +36,14 @@ pub(super) async fn report(
     let name = CursorName::new(&request.name)?;
     let length = request.report.as_ref().map_or(0, |report| report.location.len());
     at_most("the number of bytes in `location`", length as u64, u8::MAX.into())?;
+    let missing = request.report.iter().flat_map(|report| &report.missing_groups);
+    let missing: BTreeSet<u32> = missing.copied().collect();
+    let highest = missing.last().copied().unwrap_or(0);
+    at_most("a number in `missing_groups`", highest.into(), (MAX_GROUPS - 1).into())?;
     // A report must not fail during an upgrade. The archiver has its own warnings.
     let level = context.replicas.first().group().state().level();
     let has_long_form = level >= FormatLevel::SAFEGUARDS;
+    let has_full_form = level >= FormatLevel::SERVICE;
     let scope = if has_long_form { scope(request.patterns)? } else { Patterns::default() };
     let report = request.report.map(|report| Report {
         location: report.location.into(),
@@ -49,7 +56,8 @@ pub(super) async fn report(
         unverified: has_long_form && report.unverified,
         holds_nothing: has_long_form && report.holds_nothing,
         scope: scope.clone(),
-        fingerprint: if level >= FormatLevel::SERVICE { report.fingerprint } else { 0 },
+        fingerprint: if has_full_form { report.fingerprint } else { 0 },
+        missing_groups: if has_full_form { Vec::from_iter(missing) } else { Vec::new() },
     });
     levels::needs(context, FIRST, FormatLevel::COPIES, "an archive").await?;
     context.execute(FIRST, caller.asks(ReportArchive { name, report, scope }), deadline).await?;

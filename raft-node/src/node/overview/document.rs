@@ -173,7 +173,7 @@ fn role(group: &GroupStatus) -> &'static str {
     }
 }
 
-fn statuses(answers: &[Answer]) -> impl Iterator<Item = (NodeId, &StatusResponse)> {
+fn statuses(answers: &[Answer]) -> impl Iterator<Item = (NodeId, &StatusResponse)> + Clone {
     answers.iter().filter_map(|answer| Some((answer.id, answer.status.as_ref()?)))
 }
 

@@ -1,6 +1,6 @@
 //! The gateways, archivers and mirrors that run, or have fallen silent.
 
-use quorate_proto::{admin::v1::StatusResponse, services::joined};
+use quorate_proto::{admin::v1::StatusResponse, protection::listed_services};
 use serde::Serialize;
 
 /// The name and the host are `None` on a secured cluster.
@@ -15,10 +15,10 @@ pub(super) struct Service {
 }
 
 pub(super) fn services<'a>(
-    nodes: impl Iterator<Item = &'a StatusResponse>,
+    nodes: impl Iterator<Item = &'a StatusResponse> + Clone,
     names: bool,
 ) -> Vec<Service> {
-    let shown = joined(nodes).into_iter().map(|service| Service {
+    let shown = listed_services(nodes).into_iter().map(|service| Service {
         kind: service.report.kind().label(),
         name: names.then(|| service.report.name.clone()),
         host: names.then(|| service.report.host.clone()),

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_archive::{Archive, Chain, Damage, Fingerprint, Point, Store};
+use quorate_archive::{Archive, Chain, Damage, Fingerprint, Point};
 use quorate_client::{Client, GetAccessResponse};
 use quorate_kit::{options::Global, output::Output, service::Service};
 use tokio::sync::{Notify, watch};
@@ -14,6 +14,7 @@ use tokio::sync::{Notify, watch};
 use super::{
     clock::Clock,
     holds::Holds,
+    left_out::lacking_groups,
     problem::{Problem, Trouble, warn},
     report::Exposure,
     timing::Timing,
@@ -27,7 +28,6 @@ pub struct Archiver {
     pub global: Global,
     pub output: Output,
     pub service: Service,
-    pub store: Store,
     pub archive: Archive,
     /// Of the store, at the start.
     pub fingerprint: Fingerprint,
@@ -50,6 +50,8 @@ pub struct Archiver {
     pub missing_groups: RefCell<Vec<u32>>,
     /// The logs of other groups that it lacked, because of batches without an intact copy.
     pub unreadable_logs: RefCell<Vec<String>>,
+    /// The groups of which the archive lacks logs for either reason, also after an earlier run.
+    pub lacking_groups: RefCell<Vec<u32>>,
     pub holds: RefCell<Holds>,
     pub principals: RefCell<Option<GetAccessResponse>>,
     /// The last chain that was reported as kept despite an ambiguous `--keep`, or 0.
@@ -99,6 +101,9 @@ impl Archiver {
             chain.current_ms = chain.current_ms.max(header.requested_ms);
             chain.last_round = chain.last_round.max(header.round);
         });
+        if header.round > 0 {
+            self.lacking_groups.replace(lacking_groups(point));
+        }
         let mut gaps = self.gaps.borrow_mut();
         let rounds = gaps.entry(number).or_default();
         let new = point.gaps().iter().filter(|gap| !gap.is_intended()).skip(rounds.len());

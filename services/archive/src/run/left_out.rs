@@ -1,10 +1,16 @@
 //! The messages about the groups and logs that a round has left out.
 
+use quorate_archive::Point;
 use quorate_kit::{exit::Failure, listing::unavailable};
 use quorate_proto::groups::name_groups;
 
 use super::{archiver::Archiver, problem::warn};
 use crate::groups::name_logs;
+
+/// The groups of which a stored round has left out some or all logs.
+pub fn lacking_groups(point: &Point) -> Vec<u32> {
+    point.header().lacking().map(|missing| missing.group).collect()
+}
 
 /// Reports when groups go missing, and when they return.
 pub fn note_missing(archiver: &Archiver, missing: &[u32], is_first: bool) {

@@ -39,7 +39,9 @@ impl<'a> Reader<'a> {
         is_full_copy: bool,
     ) -> Result<(), Problem> {
         let Archiver { client, args, timing, principals, service, .. } = self.archiver;
-        if args.no_principals || self.refused_at.is_some_and(|at| at.elapsed() < timing.upkeep) {
+        if args.no_principals
+            || self.refused_at.is_some_and(|at| at.elapsed() < timing.after_refusal())
+        {
             draft.lack_principals();
             return Ok(());
         }

@@ -122,7 +122,10 @@ impl From<ClusterError> for Problem {
 
 impl From<StoreError> for Problem {
     fn from(error: StoreError) -> Self {
-        Self::Store(error)
+        match error {
+            StoreError::Unmounted { .. } => Self::Unmounted(failure(error)),
+            _ => Self::Store(error),
+        }
     }
 }
 

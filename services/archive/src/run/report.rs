@@ -66,6 +66,7 @@ pub struct Standing {
     pub damaged: bool,
     unverified: bool,
     partial_topics: u64,
+    lacking_groups: usize,
 }
 
 impl Standing {
@@ -79,6 +80,7 @@ impl Standing {
             gaps: archiver.open_gaps(),
             damaged: chains::has_open_damage(&archiver.chains.borrow()),
             partial_topics: archiver.partial_topics.borrow().len() as u64,
+            lacking_groups: archiver.lacking_groups.borrow().len(),
         }
     }
 
@@ -95,6 +97,7 @@ impl Standing {
                 of.damaged,
                 of.unverified,
                 of.partial_topics,
+                of.lacking_groups,
                 of.is_late_after(Duration::ZERO),
             )
         };
@@ -149,6 +152,7 @@ impl<'a> Reporter<'a> {
             unverified: standing.unverified,
             holds_nothing: args.hold_bytes == 0,
             fingerprint: self.archiver.fingerprint.into(),
+            missing_groups: self.archiver.lacking_groups.borrow().clone(),
         };
         let sent = client.report_archive_of(name, &args.logs, Some(report)).await;
         self.last = (sent.is_ok() && now.elapsed() < SLOW).then_some((now, standing));
@@ -202,6 +206,7 @@ mod tests {
             ("a minute has passed", usual, standing(4, 9), 60, true),
             ("the first round", standing(3, 0), standing(1, 1), 1, true),
             ("a gap", usual, Standing { gaps: 1, ..usual }, 1, true),
+            ("a missing group", usual, Standing { lacking_groups: 1, ..usual }, 1, true),
             ("damage", usual, Standing { damaged: true, ..usual }, 1, true),
             ("behind", standing(170, 5), standing(181, 5), 11, true),
             ("still behind", standing(181, 5), standing(190, 5), 9, false),

@@ -25,6 +25,7 @@ use super::{
     left_out::{damaged, note_missing, note_unreadable},
     metrics, principals,
     problem::{Problem, warn},
+    shortfalls::Duty,
     timing::MINUTE,
     topics,
     unreadable::Unreadable,
@@ -83,7 +84,10 @@ async fn write_chain(archiver: &Archiver, chain: u64) -> Result<(), Failure> {
     schedule.tick().await;
     let mut has_lost = false;
     while archiver.written().contains(&chain) {
-        match rounds.take().await {
+        let taken = rounds.take().await;
+        let unmounted = taken.as_ref().err().filter(|it| matches!(it, Problem::Unmounted(_)));
+        Duty::Disk.note(&archiver.service, &archiver.args, unmounted);
+        match taken {
             Ok(round) => {
                 trouble.succeeded();
                 archiver.service.progress();
@@ -143,6 +147,8 @@ impl<'a> Rounds<'a> {
 
     /// Takes a round. Returns `None` if another archiver has committed it first.
     pub async fn take(&mut self) -> Result<Option<Round>, Problem> {
+        // An idle round may not touch the store.
+        self.archiver.archive.check_mounted().await?;
         let began = Instant::now();
         loop {
             let left_out = self.unreadable.left_out(began);
@@ -263,6 +269,7 @@ impl<'a> Rounds<'a> {
         note_unreadable(archiver, &unreadable_logs);
         missing_groups.extend(unreadable.into_keys());
         missing_groups.sort_unstable();
+        archiver.lacking_groups.replace(missing_groups.clone());
         let changed = committed.iter().flat_map(|committed| &committed.changed_logs);
         let changed = changed.filter_map(|name| point.log(name)).map(|log| &log.info);
         move_holds(archiver, self.chain, changed);

@@ -15,6 +15,7 @@ const SEE_LOG: &str = "The archiver's log has the reason, and what to do.";
 #[derive(Clone, Copy)]
 pub enum Duty {
     Start,
+    Disk,
     Holds,
     Alarms,
     Principals,
@@ -24,6 +25,7 @@ impl Duty {
     fn kind(self) -> &'static str {
         match self {
             Self::Start => "not_started",
+            Self::Disk => "unmounted",
             Self::Holds => "no_holds",
             Self::Alarms => "no_alarms",
             Self::Principals => "no_principals",
@@ -33,6 +35,7 @@ impl Duty {
     fn problem(self) -> &'static str {
         match self {
             Self::Start => "The archiver can't start, so nothing is archived.",
+            Self::Disk => "The archive's disk seems not to be mounted, so nothing is archived.",
             Self::Holds => "Retention may delete records before they are archived.",
             Self::Alarms => "No alarm would show that the archive is behind or damaged.",
             Self::Principals => "The archive lacks the principals, so a restore can't add them.",
@@ -59,7 +62,7 @@ impl Duty {
             Self::Principals => format!(
                 "Let the archiver's principal read {AUDIT_LOG}, or start it with --no-principals."
             ),
-            Self::Start | Self::Holds | Self::Alarms => {
+            Self::Start | Self::Disk | Self::Holds | Self::Alarms => {
                 "Let the archiver's principal read and configure its logs.".to_owned()
             }
         }

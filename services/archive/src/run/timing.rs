@@ -16,7 +16,7 @@ pub struct Timing {
     pub limit: Option<Duration>,
     /// Between reports.
     pub report: Duration,
-    /// Between checks of the chains, and after a refusal to show the principals.
+    /// Between checks of the chains.
     pub upkeep: Duration,
     /// The longest wait after a failure.
     pub max_backoff: Duration,
@@ -49,6 +49,12 @@ impl Timing {
             max_backoff: (2 * every).clamp(Duration::from_secs(1), MINUTE / 2),
         })
     }
+
+    /// The wait after a refusal to show the principals. It is also how long a permission that was
+    /// granted may go unnoticed.
+    pub fn after_refusal(&self) -> Duration {
+        self.upkeep.min(self.max_backoff)
+    }
 }
 
 /// How long to wait after this many failures in a row.
@@ -79,6 +85,12 @@ mod tests {
             assert_eq!((timing.limit, timing.report), (limit.map(seconds), seconds(report)));
         }
         assert!(Timing::new(seconds(5), Some(seconds(9)), None, false).is_err());
+    }
+
+    #[test]
+    fn a_granted_permission_is_noticed_within_two_rounds() {
+        let timing = Timing::new(Duration::from_secs(5), None, None, false).unwrap();
+        assert_eq!(timing.after_refusal(), Duration::from_secs(10));
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use std::time::Instant;
 
-use quorate_archive::Archive;
 use quorate_kit::exit::Failure;
 use quorate_proto::patterns::topics_in;
 
@@ -58,7 +57,7 @@ async fn refresh(archiver: &Archiver) -> Result<(), Problem> {
     let marked = archiver.marked.borrow().clone();
     let mut listed = archiver.archive.chains().await?;
     // A folder that is not mounted lists no chains, but has no manifest either.
-    let stored = Archive::open(archiver.store.clone()).await?;
+    let stored = archiver.archive.reopen().await?;
     if stored.manifest().id != archiver.archive.manifest().id {
         let what =
             format!("another archive has taken the place of {}", archiver.archive.location());
