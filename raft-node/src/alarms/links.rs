@@ -66,6 +66,10 @@ pub struct Link {
     /// At a source: the bound on loss that waits for the mirror to catch up.
     #[serde(skip)]
     pub suspended_max_loss_ms: Option<u64>,
+    /// At a source: how far the mirror may be behind, going by the runner. Rows don't have it, so
+    /// only the node itself knows it.
+    #[serde(skip)]
+    pub reported_lag_ms: Option<u64>,
 }
 
 fn role(row: &LinkStatus) -> &'static str {
@@ -123,6 +127,7 @@ impl Link {
                 .iter()
                 .filter_map(|row| row.suspended_max_loss_ms)
                 .find(|ms| *ms != 0),
+            reported_lag_ms: None,
         }
     }
 

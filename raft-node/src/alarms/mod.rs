@@ -152,7 +152,7 @@ pub struct Monitor {
     leaders: Leaders,
     state: Mutex<(Alarms, History)>,
     unproven: Mutex<Unproven>,
-    protections: Mutex<Vec<Protection>>,
+    archives: Mutex<Vec<archives::Archive>>,
     volume: Mutex<Option<Volume>>,
     commits: Mutex<transactions::Commits>,
 }
@@ -167,7 +167,7 @@ impl Monitor {
             leaders: Leaders::default(),
             state: Mutex::default(),
             unproven: Mutex::default(),
-            protections: Mutex::default(),
+            archives: Mutex::default(),
             volume: Mutex::default(),
             commits: Mutex::default(),
         });
@@ -218,7 +218,7 @@ impl Monitor {
         let protections = self.assess(&archives, &links);
         let failing_services =
             protection::failing_services((self.sources.services)(), &protections);
-        *self.protections.lock() = protections;
+        self.archives.lock().clone_from(&archives);
         self.volume.lock().clone_from(&volume);
         let (alarms, history) = &mut *self.state.lock();
         history.add(now_ms, runtime::now(), totals);
@@ -351,10 +351,12 @@ impl Monitor {
         alarms
     }
 
-    /// The archives and links, as of the last check.
+    /// The archives as of the last check, and the links as they are, so that a status that follows
+    /// a promotion shows it.
     #[must_use]
     pub fn protections(&self) -> Vec<Protection> {
-        self.protections.lock().clone()
+        let archives = self.archives.lock().clone();
+        self.assess(&archives, &self.links())
     }
 
     /// The file system of the data directory, as of the last check. `None`: it couldn't be queried.

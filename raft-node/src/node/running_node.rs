@@ -273,7 +273,13 @@ fn watch(
         links: Box::new({
             let context = context.clone();
             move || match crate::api::links::statuses(&context) {
-                Ok(rows) => crate::alarms::links::summarize(&rows),
+                Ok(rows) => {
+                    let mut links = crate::alarms::links::summarize(&rows);
+                    for link in &mut links {
+                        link.reported_lag_ms = context.contacts.reported_lag_ms(&link.name);
+                    }
+                    links
+                }
                 Err(error) => {
                     tracing::error!(?error, "can't read the links");
                     Vec::new()

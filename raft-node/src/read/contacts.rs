@@ -9,10 +9,10 @@
 use std::{collections::BTreeMap, sync::Arc};
 
 use parking_lot::Mutex;
-use quorate_proto::admin::v1::LinkContact;
+use quorate_proto::admin::v1::{LinkContact, RunnerStatus};
 use quorate_state_machine::{
     level::FormatLevel,
-    mirror::{Contact, Link, Role},
+    mirror::{Contact, Link, LinkName, Role},
     store::ReadView,
     types::{GroupId, TimestampMs},
     view::ViewError,
@@ -49,11 +49,20 @@ struct Watched {
     heard: Option<BootInstant>,
     token_expires_ms: u64,
     stored: Option<Stored>,
+    lag: Option<Lag>,
+}
+
+/// How far the mirror was behind at the runner's last report.
+struct Lag {
+    link: LinkName,
+    ms: u64,
+    /// Since when the runner has reported that it can't copy everything.
+    failing_since: Option<BootInstant>,
 }
 
 impl Watched {
     fn new(since: BootInstant) -> Self {
-        Self { since, heard: None, token_expires_ms: 0, stored: None }
+        Self { since, heard: None, token_expires_ms: 0, stored: None, lag: None }
     }
 }
 
@@ -70,13 +79,29 @@ impl Contacts {
         Self { started: clock.boot(), clock, links: Mutex::default() }
     }
 
-    /// Notes a runner's report that it reaches the mirror.
-    pub fn report(&self, source: SourceId, token_expires_ms: u64) {
+    /// Notes a runner's report that it reaches the mirror, whose oldest cut is `cut_age_ms` old.
+    pub fn report(&self, group: GroupId, link: &Link, runner: &RunnerStatus, cut_age_ms: u64) {
+        let source = (group, link.generation);
         let now = self.clock.boot();
         let mut links = self.links.lock();
         let watched = links.entry(source).or_insert_with(|| Watched::new(now));
         watched.heard = Some(now);
-        watched.token_expires_ms = token_expires_ms;
+        watched.token_expires_ms = runner.token_expires_ms;
+        // A run that leaves out some logs or groups of the mirror still completes its cuts.
+        let failed_before = watched.lag.as_ref().and_then(|lag| lag.failing_since);
+        let failing_since = (!runner.problem.is_empty()).then(|| failed_before.unwrap_or(now));
+        let failing_ms = failing_since.map_or(0, |since| now.since(since).as_millis() as u64);
+        let ms = cut_age_ms.max(failing_ms);
+        watched.lag = Some(Lag { link: link.key.name.clone(), ms, failing_since });
+    }
+
+    /// How far the mirror of a link may have been behind at the last report of a runner. That covers
+    /// all groups of this site, also those that are down.
+    #[must_use]
+    pub fn reported_lag_ms(&self, link: &str) -> Option<u64> {
+        let links = self.links.lock();
+        let lags = links.values().filter_map(|watched| watched.lag.as_ref());
+        lags.filter(|lag| lag.link.as_str() == link).map(|lag| lag.ms).max()
     }
 
     /// Forgets the links and groups that have left this node.

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{apart, append, fails_with, lose_group, with_logs};
 use crate::{
-    cluster::text,
+    cluster::{Cluster, text},
     sites::{Site, block_on},
 };
 
@@ -66,6 +66,18 @@ fn only_the_groups_that_get_logs_from_a_missing_group_grow_old() {
     });
     source.cluster.start_node(4);
     copy.wait("a proof with group 2", |_| read("yonder").status.success());
+}
+
+#[test]
+fn a_source_claims_no_protection_while_its_runner_cannot_read_a_group() {
+    let mut source = Site::of(with_logs(), "");
+    let copy = Site::with_groups(1);
+    let _runner = copy.mirror("dr", &source, "*");
+    copy.ok(&["mirror", "set", "dr", "--from", &source.profile, "--max-age", "3s"]);
+    let link = |site: &Cluster| site.json(&["status"])["protection"][0].take();
+    source.wait("protection", |source| link(source)["protects"] == true);
+    lose_group(&mut source.cluster);
+    source.wait("the shortfall", |source| link(source).to_string().contains("mirror_behind"));
 }
 
 #[test]

@@ -49,7 +49,7 @@ pub(in crate::api) async fn prove(
             && link.role == Role::Source
             && request.groups.is_empty()
         {
-            context.contacts.report((group.id, link.generation), report.token_expires_ms);
+            context.contacts.report(group.id, link, report, request.source_age_ms);
         }
         // Only a copy has a run, and each generation has runs of its own.
         let is_current =

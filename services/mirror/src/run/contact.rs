@@ -1,4 +1,4 @@
-//! Tells every node of the source that its mirror can be reached. That takes no Raft entry.
+//! Tells every node of the source that its mirror can be reached, and how far it is behind. That takes no Raft entry.
 
 use std::{convert::Infallible, time::Duration};
 
@@ -62,8 +62,11 @@ impl Run<'_> {
 
     async fn report_once(&self, node: &str) -> Result<()> {
         let runner = Some(self.runner_status(&self.progress.borrow()));
-        let request =
-            ProveRequest { link: Some(self.source.key()), runner, ..ProveRequest::default() };
+        let copied_until = self.progress.borrow().copied_until();
+        let source_age_ms =
+            copied_until.map_or(u64::MAX, |until| until.elapsed().as_millis() as u64);
+        let link = Some(self.source.key());
+        let request = ProveRequest { link, runner, source_age_ms, ..ProveRequest::default() };
         let client = self.source.client.with_timeout(NODE_TIMEOUT);
         let answer = client.prove(&client.node_at(node)?, request).await?;
         // No waiting loop depends on it.
