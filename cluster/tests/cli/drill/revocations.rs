@@ -61,7 +61,8 @@ fn a_revocation_names_the_linked_site_that_it_has_no_profile_for() {
     let alone = eu.quorate(&["access", "revoke", "alone"]);
     assert!(alone.status.success(), "{alone:?}");
     let warning = text(&alone.stderr);
-    assert!(warning.contains("the link dr has not got this revocation"), "{warning}");
+    assert!(warning.contains("the link dr, and did not ask it"), "{warning}");
+    assert!(warning.contains("Unless you have revoked it there already"), "{warning}");
     assert!(
         warning.contains("quorate access revoke --profile PROFILE --no-env alone"),
         "{warning}"

@@ -106,8 +106,11 @@ impl Elsewhere {
         let own = async { links.learn(&Access::new(global, output)?).await };
         let messages = match own.await {
             Ok(()) => {
-                let message =
-                    |link| format!("the other site of the link {link} has not got this revocation");
+                let message = |link| {
+                    format!(
+                        "this command has no profile for the other site of the link {link}, and did not ask it"
+                    )
+                };
                 links.unreached().into_iter().map(message).collect()
             }
             Err(failure) => {
@@ -129,10 +132,14 @@ impl Elsewhere {
 
     /// Prints a line for each site. A site that is left over is also named with `--output json`.
     pub fn print(&self, output: Output) {
-        for Site { message, fix, .. } in &self.other_sites {
+        for Site { message, fix, result, .. } in &self.other_sites {
+            let advice = match result {
+                Outcome::NoProfile => "Unless you have revoked it there already, run",
+                _ => "To revoke it there",
+            };
             match fix {
                 None => output.note(message),
-                Some(fix) => output.remark(&format!("! {message}. To revoke it there:\n  {fix}")),
+                Some(fix) => output.remark(&format!("! {message}. {advice}:\n  {fix}")),
             }
         }
     }
