@@ -453,9 +453,10 @@ pub enum Refused {
     #[error(
         "the mirror of link {:?} is not confirmed to be current ({}), and --max-loss is \
          {limit_ms} ms, so nothing was appended. Appends resume when the mirror has caught up; \
-         `quorate mirror set` can lift the bound",
+         `quorate mirror set --max-loss 0 -- {}` can lift the bound",
         .link.as_str(),
-        crate::mirror::loss::describe_lag(*.behind_ms)
+        crate::mirror::loss::describe_lag(*.behind_ms),
+        .link.as_str()
     )]
     MirrorBehind { link: LinkName, behind_ms: u64, limit_ms: u64 },
     /// The command doesn't fit the state of its link.
@@ -463,7 +464,7 @@ pub enum Refused {
     LinkState { link: LinkName, why: String },
     /// The cluster has as many links as it may have.
     #[error(
-        "this cluster has {limit} links, which is the limit: remove one with `quorate mirror delete`"
+        "this cluster has {limit} links, which is the limit: remove one with `quorate mirror delete --keep-copies LINK`"
     )]
     TooManyLinks { limit: u64 },
     /// The log's attributes were changed concurrently.

@@ -228,7 +228,7 @@ fn check_roles(copy: &Site, source: &Site) -> Result<()> {
         format!("a switch of link {name:?} was interrupted; repeat that one")
     } else if source.overrules(copy) && source.is_all(LinkRole::Source) {
         format!(
-            "the source of link {name:?} has forked already; run `quorate mirror rejoin` with the same arguments"
+            "the source of link {name:?} has forked already; repeat this command with `rejoin` in place of `follow`"
         )
     } else {
         return Ok(());

@@ -1,6 +1,12 @@
 //! `quorate mirror delete`.
 
-use quorate_kit::{exit::Failure, options::Global, output::Output, sdk, shell};
+use quorate_kit::{
+    exit::Failure,
+    options::Global,
+    output::Output,
+    sdk, shell,
+    target::{self, Destructive},
+};
 use serde_json::json;
 
 use super::{args::DeleteArgs, sites::Sites};
@@ -80,8 +86,15 @@ fn text(args: &DeleteArgs, deleted: &Deleted) -> String {
         text += &format!("  {log} was catching up, and may lack rows or parts of atomic appends\n");
     }
     if deleted.retired {
-        text += "The old source has not rejoined. If it returns, a runner makes it read-only, and \
-                 `quorate mirror rejoin` lists and saves what it has lost. Either brings the link back.\n";
+        let link = shell::operand(&args.link.name);
+        let rejoin = target::command(
+            Destructive::MirrorRejoin,
+            &format!("--from PROFILE --save-lost DIR {link}"),
+        );
+        text += &format!(
+            "The old source has not rejoined. If it returns, a runner makes it read-only, and \
+             `{rejoin}` lists and saves what it has lost. Either brings the link back.\n"
+        );
     } else if deleted.diverged && deleted.logs == 0 {
         text += "The old source has not rejoined. It may have records that the promoted site \
                  lacks, and nothing stops its writers.\n";

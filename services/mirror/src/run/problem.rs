@@ -51,7 +51,7 @@ impl Problem {
 
     pub fn interrupted_switch() -> Self {
         let text = "a switch was interrupted after it sealed the source, so logs have no writing \
-                    site: repeat `quorate mirror switch` at this site";
+                    site: repeat `quorate mirror switch LINK --from OTHER_PROFILE` at this site";
         Self { cause: RunnerCause::Other, groups: Vec::new(), text: text.to_owned() }
     }
 }
