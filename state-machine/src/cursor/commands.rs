@@ -389,6 +389,9 @@ impl Replicated for SetCursor {
         if to.is_some() || !exists {
             retries::remove(session, of, name)?;
         }
+        if to.is_some() {
+            crate::mirror::conflicts::resolve(session, &id.log, &log, cursor.position)?;
+        }
         let kept = cursor.hold.is_some().then(Bytes::new);
         session.set_row(keys::cursor(HOLD, of, name), kept);
         mirror::mark(session, &log, name, true);

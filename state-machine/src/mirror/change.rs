@@ -232,6 +232,7 @@ impl Replicated for ChangeLink {
         {
             if let Some(link) = after {
                 contact::follow(session, context, self.change, before.as_ref(), link)?;
+                super::conflicts::follow(session, link)?;
                 notes::follow(session, self.change, before.as_ref(), link);
                 super::recovery::follow(session, context, self.change, before.as_ref(), link)?;
             }

@@ -1,13 +1,15 @@
 //! The cursors that were created at a mirror, and that its source's cursors of the same names have replaced.
 //! Their consumers need the positions to continue under other names. No decision depends on this row.
+//! A note ends when a cursor is moved to its position, or when the site becomes the source.
 
-use super::Moment;
+use super::{Link, Moment, Role};
 use crate::{
     apply::Session,
     codec::{Input, Malformed, list, put_text, put_varint},
     keys::{self, Key},
     level::FormatLevel,
     types::{LogName, Offset, TimestampMs},
+    values::LogMeta,
     view::{View, ViewError},
 };
 
@@ -80,5 +82,37 @@ pub(super) fn note<V: View>(
     }
     let latest = &all[all.len().saturating_sub(KEPT)..];
     session.set_row(key(link), Some(encode(latest).into()));
+    Ok(())
+}
+
+/// Ends the note about one cursor of the copy `log`, if an operator has moved another one `to` its
+/// position. Below the format level of these notes, there is none.
+pub(crate) fn resolve<V: View>(
+    session: &mut Session<'_, V>,
+    name: &LogName,
+    log: &LogMeta,
+    to: Offset,
+) -> Result<(), ViewError> {
+    let Some(copy) = &log.mirroring.copy else { return Ok(()) };
+    let link = session.links()?.iter().find(|link| link.key.name == copy.link);
+    let Some(id) = link.map(|link| link.key.id) else { return Ok(()) };
+    let mut all = decode(session.row(&key(id))?.as_deref())?;
+    // Records that were trimmed in the meantime can't be read from either offset.
+    let readable = |offset: Offset| offset.max(log.start_offset);
+    let is_continued =
+        |old: &ReplacedCursor| old.log == *name && readable(old.position) == readable(to);
+    // The earlier notes may be too old to be shown.
+    if let Some(at) = all.iter().rposition(is_continued) {
+        all.remove(at);
+        session.set_row(key(id), (!all.is_empty()).then(|| encode(&all).into()));
+    }
+    Ok(())
+}
+
+/// Ends all notes of a link whose site is the source.
+pub(super) fn follow<V: View>(session: &mut Session<'_, V>, link: &Link) -> Result<(), ViewError> {
+    if link.role == Role::Source && session.row(&key(link.key.id))?.is_some() {
+        session.set_row(key(link.key.id), None);
+    }
     Ok(())
 }

@@ -9,7 +9,7 @@ use super::{
     Site, block_on,
     lineage::{await_words, put, words},
 };
-use crate::cluster::{TIMEOUT, text};
+use crate::cluster::{Cluster, TIMEOUT, text};
 
 fn client_of(first: &Site, other: &Site) -> Client {
     let builder = |site: &Site| Client::builder().endpoints([site.address(1)]);
@@ -60,6 +60,17 @@ fn a_cursor_that_the_source_replaces_is_reported_with_its_position() {
     let status: serde_json::Value = serde_json::from_slice(&status.stdout).unwrap();
     let expected = json!([{ "log": "l", "cursor": "reports", "offset": 2 }]);
     assert_eq!(status["links"][0]["replaced_cursors"], expected);
+
+    let has_conflict = |us: &Cluster| us.json(&["status"]).to_string().contains("cursor_conflict");
+    us.ok(&["cursor", "move", "l", "unrelated", "--to", "1"]);
+    assert!(has_conflict(&us));
+    us.ok(&["cursor", "move", "l", "continued", "--to", "2"]);
+    assert!(!has_conflict(&us));
+
+    eu.ok(&["cursor", "move", "l", "continued", "--to", "1"]);
+    us.wait("another conflict", has_conflict);
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile]);
+    assert!(!has_conflict(&us));
 }
 
 #[test]
