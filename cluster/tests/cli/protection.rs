@@ -1,11 +1,14 @@
 //! `quorate status` says whether each archive and link protects what it should.
 
+use std::cell::RefCell;
+
 use quorate_client::{Client, Endpoint, ServiceKind, Shortfall, Transport};
 use quorate_proto::admin::v1::{ReportServiceRequest, ServiceReport};
 use serde_json::{Value, json};
 
 use crate::{
-    cluster::{Cluster, TIMEOUT},
+    advice::command_in,
+    cluster::{Cluster, TIMEOUT, text},
     placement_status::page,
     sites::{Site, block_on},
 };
@@ -129,7 +132,55 @@ fn a_suspended_bound_can_be_given_up() {
     let (eu, us) = Site::pair();
     us.ok(&["mirror", "create", "dr", "--from", &eu.profile, "--logs", "a", "--max-loss", "1s"]);
     us.ok(&["mirror", "promote", "dr", "--force"]);
+    assert_eq!(shortfalls(&us).expect("the link"), ["behind", "max_loss_suspended"], "at once");
     assert_eq!(bounds(&us, "dr"), json!([0, 1000]));
     us.ok(&["mirror", "set", "dr", "--max-loss", "0"]);
     assert_eq!(bounds(&us, "dr"), json!([0, null]));
+}
+
+#[test]
+fn a_bound_that_only_the_old_source_has_survives_a_failover_and_a_switch() {
+    const HOUR_MS: u64 = 3_600_000;
+    let (eu, us) = Site::pair();
+    us.mirror("dr", &eu, "a").stop();
+    eu.ok(&["mirror", "set", "dr", "--max-loss", "1h"]);
+    let compare = |site: &Site, other: &Site| {
+        text(&site.quorate(&["mirror", "status", "--other-site", &other.profile]).stdout)
+    };
+    let shown = compare(&us, &eu);
+    assert!(shown.contains("--max-loss is none here and 1h 00m at the other site"), "{shown}");
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    let rejoined = eu.ok(&["mirror", "rejoin", "dr", "--from", &us.profile]);
+    assert!(rejoined.contains("--max-loss (1h 00m) is suspended"), "{rejoined}");
+    assert_eq!(bounds(&us, "dr"), json!([0, HOUR_MS]));
+    let mut runner = us.run("dr", &eu, &[]);
+    us.wait("the bound", |_| bounds(&us, "dr") == json!([HOUR_MS, null]));
+    runner.stop();
+
+    eu.ok(&["mirror", "set", "dr", "--max-loss", "0"]);
+    let switched = eu.ok(&["mirror", "switch", "dr", "--from", &us.profile]);
+    assert!(switched.contains("--max-loss (1h 00m), in place of its own (none)"), "{switched}");
+    assert_eq!(bounds(&eu, "dr"), json!([HOUR_MS, null]));
+
+    us.ok(&["mirror", "set", "dr", "--max-loss", "2h"]);
+    us.ok(&["mirror", "promote", "dr", "--force"]);
+    us.ok(&["mirror", "rejoin", "dr", "--from", &eu.profile]);
+    assert_eq!(bounds(&us, "dr"), json!([0, 2 * HOUR_MS]), "its own bound stays");
+    let shown = compare(&us, &eu);
+    assert!(shown.contains("is 2h 00m here and 1h 00m at the other site"), "{shown}");
+}
+
+#[test]
+fn the_command_in_a_refused_append_lifts_the_bound() {
+    let (eu, us) = Site::pair();
+    eu.ok(&["log", "create", "a"]);
+    us.ok(&["mirror", "create", "dr", "--from", &eu.profile, "--logs", "a", "--max-loss", "1ms"]);
+    let append = || eu.quorate_with(&["append", "a", "--timeout", "1s"], b"1\n");
+    let refusal = RefCell::new(String::new());
+    eu.wait("the refusal", |_| {
+        refusal.replace(text(&append().stderr));
+        refusal.borrow().contains("can lift the bound")
+    });
+    eu.paste_ok(command_in(&refusal.borrow(), "quorate mirror set", "`"));
+    assert_eq!(bounds(&eu, "dr"), json!([0, null]));
 }

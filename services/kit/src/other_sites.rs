@@ -49,7 +49,11 @@ impl Global {
         Ok(self)
     }
 
-    pub(crate) fn open_site(&self, file: &Path) -> Result<Self, Failure> {
+    /// The options of the other site whose profile is `file`.
+    ///
+    /// # Errors
+    /// The profile can't be used.
+    pub fn open_site(&self, file: &Path) -> Result<Self, Failure> {
         let (mut site, members) = profile::complete(Self {
             given_endpoints: None,
             ca: None,

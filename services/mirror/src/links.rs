@@ -23,6 +23,23 @@ pub(crate) fn wanted_max_loss_ms(row: &LinkStatus) -> u64 {
     row.max_loss_ms.max(row.suspended_max_loss_ms())
 }
 
+/// The highest [`wanted_max_loss_ms`] of a site's groups.
+pub(crate) fn bound_of(rows: &[LinkStatus]) -> u64 {
+    rows.iter().map(wanted_max_loss_ms).max().unwrap_or_default()
+}
+
+/// Gives the old source's bound on loss to the groups of the `new` one that have none. It begins
+/// suspended, so groups below format level 15 can't get it.
+pub(crate) async fn inherit_bound(new: &Site, old: &Site) -> Result<()> {
+    let max_loss_ms = bound_of(&old.rows);
+    if max_loss_ms > 0 {
+        let has_none =
+            |row: &LinkStatus| row.max_loss_ms == 0 && row.suspended_max_loss_ms == Some(0);
+        new.change(Change::SuspendMaxLossMs(max_loss_ms), has_none).await?;
+    }
+    Ok(())
+}
+
 /// Sets the limits at one site. A suspended bound on loss stays, unless `max_loss_ms` was given.
 async fn apply(site: &Site, limits: Limits, max_loss_ms: Option<u64>) -> Result<()> {
     if max_loss_ms == Some(0) {

@@ -21,6 +21,7 @@ use quorate_proto::{
 use crate::{
     Error, LostTopic, Mirror, Result,
     agreement::{Comparison, Logs, fork_between},
+    links::inherit_bound,
     packer::known_log,
     site::{Site, is_copy},
 };
@@ -172,8 +173,14 @@ impl Mirror {
 
     /// Seals the old site, saves what it has lost, and lets runners overwrite it. Returns `None`, without a call to
     /// `sink`, if there was no promotion or an earlier call has saved the records.
+    ///
+    /// A promoted site without a bound on loss gets that of the old site, suspended.
     pub async fn rejoin(&self, sink: &mut dyn Sink) -> Result<Option<Loss>> {
         self.revive(|_| true).await?;
+        // This comes first, because a repeated call does nothing once the site has rejoined.
+        if let Some((new, old)) = self.promoted().await? {
+            inherit_bound(&new, &old).await?;
+        }
         self.rejoin_suspecting(sink, false).await
     }
 
@@ -202,7 +209,7 @@ impl Mirror {
     }
 
     /// The promoted site and the old one.
-    async fn promoted(&self) -> Result<Option<(Site, Site)>> {
+    pub(crate) async fn promoted(&self) -> Result<Option<(Site, Site)>> {
         let (here, other) = self.sites(true).await?;
         let (new, old) = if here.overrules(&other) { (here, other) } else { (other, here) };
         if !new.is_forced() && !old.is_forced() {

@@ -16,16 +16,16 @@ use serde_json::{Value, json};
 
 use super::{
     args::{PromoteArgs, RejoinArgs},
+    bounds::{self, lifted_bound},
     checks,
     lost::{self, Keep, Saver},
     newest,
     sites::{DIAGNOSIS_TIMEOUT, Sites},
-    status::lifted_bound,
     time, topics,
     transactions::{self, OldSource},
 };
 use crate::{
-    Error, Loss, LostLog, LostTopic, Preview, links::wanted_max_loss_ms, status::missing_groups,
+    Error, Loss, LostLog, LostTopic, Preview, links::bound_of, status::missing_groups,
     topics::name_topics,
 };
 
@@ -107,7 +107,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
         findings.insert(0, '\n');
     }
     let name = shell::word(name);
-    let loss = link.groups.iter().map(wanted_max_loss_ms).max().unwrap_or_default();
+    let loss = bound_of(&link.groups);
     let resumes = link.groups.iter().all(|row| row.suspended_max_loss_ms.is_some());
     let rejoin = target::command(
         Destructive::MirrorRejoin,
@@ -324,8 +324,9 @@ pub async fn rejoin(args: &RejoinArgs, global: &Global, output: Output) -> Resul
         answer => answer.map_err(|e| sites.failure(e))?,
     };
     let elsewhere = (!is_promoted_here).then_some(&sites.other_target);
+    let bound = bounds::of_rejoin(&sites).await.map_err(|e| sites.failure(e))?;
     let next_step = format!(
-        "The old source is a copy again. It catches up only while a runner is running; if none is, \
+        "{bound}The old source is a copy again. It catches up only while a runner is running; if none is, \
          start `quorate mirror run --from {} {}`.\n",
         sites.profile,
         shell::operand(name)

@@ -10,10 +10,10 @@ use serde_json::json;
 
 use super::{
     args::RejoinArgs,
+    bounds::lifted_bound,
     failover::{CHECK_FIRST, loss_document, loss_text},
     lost::{self, Keep, Saver},
     sites::Sites,
-    status::lifted_bound,
 };
 use crate::{Loss, Surplus};
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::{
     args::{CreateArgs, LinkArgs, SetArgs, SwitchArgs},
-    checks,
+    bounds, checks,
     sites::Sites,
     time, topics,
 };
@@ -149,7 +149,8 @@ pub async fn switch(args: &SwitchArgs, global: &Global, output: Output) -> Resul
         }
         Some(paused) => format!("{state}\nNothing was lost, and writes paused for {paused}.\n"),
     };
-    let text = outcome + &caveat.unwrap_or_default();
+    let bound = if other.feeds(&here) { bounds::of_switch(&here, &other) } else { String::new() };
+    let text = outcome + bound.as_str() + caveat.unwrap_or_default().as_str();
     let mut document = json!({
         "name": name, "term": term, "paused_ms": paused_ms,
         "incomplete_topics": topics::incomplete_document(&incomplete),

@@ -2,6 +2,7 @@
 //! `checks` and `verify` examine a link, from the `inventory` of each site.
 
 mod args;
+mod bounds;
 mod checks;
 mod delete;
 pub mod drill;
@@ -12,6 +13,7 @@ mod lost;
 mod manage;
 mod metrics;
 mod newest;
+mod peers;
 mod serve;
 mod sites;
 mod status;

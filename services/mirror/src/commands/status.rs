@@ -13,7 +13,7 @@ use quorate_kit::{
 use quorate_proto::{admin::v1::ReplacedCursor, groups::name_groups};
 use serde_json::{Value, json};
 
-use super::{other_profile, time};
+use super::{other_profile, peers::Peer, time};
 use crate::{
     Link, Role, run::with_profile, site::is_ending, status::missing_groups, topics::name_topics,
 };
@@ -45,10 +45,13 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
         }),
     };
     let from = other_profile(global);
+    let peers = if status.links.is_empty() { Vec::new() } else { Peer::all(global, output).await };
     let attention = |link| {
         let state = outage(link, &missing).or_else(|| attention(link, status.groups, &from));
-        state
+        let peer = peers.iter().find(|peer| peer.is_of(link));
+        peer.and_then(|peer| peer.attention(link))
             .into_iter()
+            .chain(state)
             .chain(partial(link, &from))
             .chain(replaced(link))
             .chain(expiring(link))
@@ -60,21 +63,12 @@ pub async fn run(name: Option<&str>, global: &Global, output: Output) -> Result<
     if !missing.is_empty() {
         answer["missing_groups"] = json!(missing);
     }
-    output.answer(&answer, || text(&links, output.color))?;
+    output.answer(&answer, || text(&links, &peers, output.color))?;
     Ok(if links.iter().all(|(_, attention)| attention.is_none()) {
         Exit::Ok
     } else {
         Exit::Refused
     })
-}
-
-/// What a promotion or a change of source has done to the bound on loss.
-pub(super) fn lifted_bound(max_loss_ms: u64, resumes: bool) -> String {
-    let fate = match resumes {
-        true => "is suspended until the mirror has caught up",
-        false => "was switched off; set it again when the mirror has caught up",
-    };
-    format!("--max-loss ({}) {fate}.\n", time(max_loss_ms))
 }
 
 /// The bound on loss that waits for the mirror in some of a source's groups.
@@ -119,8 +113,10 @@ fn replaced(link: &Link) -> Option<String> {
     let others = if all.is_empty() { String::new() } else { format!(", and {} more", all.len()) };
     Some(format!(
         "Within the last day, the source's cursors have replaced the mirror's own of the same names: \
-         {cursor:?} of log {log:?}, at offset {offset}{others}. Give their consumers other cursors, \
-         which begin at those offsets. --output json lists them all."
+         {cursor:?} of log {log:?}, at offset {offset}{others}. --output json lists them all. Give their \
+         consumers other cursors with `quorate cursor move {} NEW_CURSOR --to {offset}`, and so on. That \
+         ends this notice, as does a switch or a promotion to this site.",
+        shell::word(&log)
     ))
 }
 
@@ -288,7 +284,7 @@ fn attention(link: &Link, groups: u32, from: &str) -> Option<String> {
     })
 }
 
-fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
+fn text(links: &[(&Link, Option<String>)], peers: &[Peer], color: bool) -> String {
     if links.is_empty() {
         return "This site has no links. quorate mirror create makes one.\n".to_owned();
     }
@@ -323,7 +319,9 @@ fn text(links: &[(&Link, Option<String>)], color: bool) -> String {
             let problem = escaped(problem.as_bytes());
             format!("{} ago, the runner reported: {problem}", time(r.silent_ms))
         });
-        for note in attention.iter().chain(&report).chain(&remarks(link)) {
+        let difference =
+            peers.iter().find(|peer| peer.is_of(link)).and_then(|peer| peer.remark(link));
+        for note in attention.iter().chain(&report).chain(&difference).chain(&remarks(link)) {
             notes += &format!("\n{}: {}\n", link.name, note);
         }
     }
