@@ -86,3 +86,21 @@ fn a_runner_is_ready_before_its_link_exists_and_then_copies() {
     runner.wait(&copy, "the copy", || copy.quorate(&["log", "describe", "l"]).status.success());
     runner.wait_until_well(&copy);
 }
+
+#[test]
+fn a_runner_exits_when_its_link_is_deleted_and_says_how_to_finish() {
+    let (source, copy) = Site::pair();
+    copy.ok(&["mirror", "create", "dr", "--from", &source.profile, "--logs", "l"]);
+    let args = ["mirror", "run", "dr", "--from", &source.profile];
+    let runner = Monitored::start(&copy, "mirror", copy.command(&args));
+    runner.wait(&copy, "a run", || runner.log().contains("caught up"));
+    source.ok(&["mirror", "delete", "dr"]);
+    assert_eq!(runner.exit_code(&copy), Some(1));
+    let log = runner.log();
+    assert!(log.contains("the link was deleted"), "{log}");
+    let status = copy.quorate(&["mirror", "status", "--other-site", &source.profile]);
+    let shown = String::from_utf8_lossy(&status.stdout);
+    assert!(shown.contains("The other site has no such link"), "{shown}");
+    copy.paste_ok(crate::advice::command_in(&log, "quorate mirror delete", "`"));
+    assert!(copy.ok(&["mirror", "status"]).contains("no links"));
+}

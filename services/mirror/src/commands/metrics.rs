@@ -35,6 +35,7 @@ pub struct Meter {
     check: Step,
     /// Whether the last check failed for a cause that the log doesn't have yet.
     check_has_news: bool,
+    has_seen_link: bool,
     run: Step,
     /// The groups of the source that are failing.
     groups: BTreeMap<u32, Step>,
@@ -53,6 +54,7 @@ impl Meter {
             takeovers: series(TAKEOVERS),
             check: service.step(),
             check_has_news: false,
+            has_seen_link: false,
             run: service.step(),
             groups: BTreeMap::new(),
         }
@@ -72,9 +74,15 @@ impl Meter {
         self.check_has_news
     }
 
+    /// Whether a check has ever found the link at both sites.
+    pub fn has_seen_link(&self) -> bool {
+        self.has_seen_link
+    }
+
     pub fn note(&mut self, observation: Observation<'_>) {
         match observation {
             Observation::Checked(Ok(())) => {
+                self.has_seen_link = true;
                 self.check.succeeded();
                 self.service.set_ready(true);
             }

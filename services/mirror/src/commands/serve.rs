@@ -15,7 +15,7 @@ use quorate_kit::{
     output::{Output, json_text, records::escaped, units},
     sdk,
     service::{Runtime, Service, ServiceKind, Site},
-    target,
+    shell, target,
 };
 use serde_json::json;
 
@@ -60,6 +60,10 @@ async fn serve(
     let mut is_absent = true;
     loop {
         let Err(error) = mirror.run(name, service.stopping()).await else { return Ok(()) };
+        let has_seen_link = meter.lock().expect(UNPOISONED).has_seen_link();
+        if has_seen_link && matches!(error, Error::NoLink(_)) {
+            return Err(explain_lost_link(&sites, error).await);
+        }
         // The link may have been created since that attempt, so its absence counts for one more.
         let was_absent = is_absent;
         let has_no_link = service.is_monitored() && matches!(error, Error::NoLink(_));
@@ -81,6 +85,20 @@ async fn serve(
             () = service.stopping() => return Ok(()),
         }
     }
+}
+
+/// The failure of a runner that has had its link, and has lost either it or the permission.
+async fn explain_lost_link(sites: &Sites, error: Error) -> Failure {
+    let failure = sites.failure(error);
+    if !is_not_created(&sites.mirror).await {
+        return failure;
+    }
+    failure.at("the link was deleted").advise(format!(
+        "if one site still has it, end it there too; `quorate mirror delete --keep-copies --from {} {}` \
+         keeps the logs at both",
+        sites.profile,
+        shell::operand(&sites.mirror.name)
+    ))
 }
 
 /// Whether a site lacks the link. Every caller sees the names of links here, so a runner that only
