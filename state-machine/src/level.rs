@@ -197,6 +197,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Archives, 1, FormatLevel::COPIES),
     (Form::Archives, 2, FormatLevel::SAFEGUARDS), // with partial topics
     (Form::Archives, 3, FormatLevel::SERVICE),    // with a fingerprint
+    (Form::Archives, 4, FormatLevel::SERVICE),    // with missing groups
     (Form::Links, 1, FormatLevel::MIRRORS),
     (Form::Links, 2, FormatLevel::SAFEGUARDS), // with a topic's pattern
     (Form::Row, 1, FormatLevel::TABLES),
