@@ -240,7 +240,9 @@ impl Joining {
         call_back(&address.peer).await?;
         call_back(&address.client).await?;
         // Before an id is taken.
-        let (this, asked, at) = (self.clone(), request.clone(), address.clone());
+        let this = self.clone();
+        let asked = request.clone();
+        let at = address.clone();
         let (issuer, authority, revoked, services) = runtime::blocking(move || {
             let (issuer, text) = this.authority()?;
             let revoked = this.crl.as_deref().map(material::text).transpose();

@@ -211,7 +211,8 @@ mod tests {
         let began = runtime::now();
         let later = began + Duration::from_secs(60);
         let stays_silent = |elsewhere: Option<(ServiceReport, Instant)>| {
-            let (here, other) = (Services::default(), Services::default());
+            let here = Services::default();
+            let other = Services::default();
             here.record(String::new(), report(1), began);
             if let Some((report, heard)) = elsewhere {
                 other.record(String::new(), report, heard);

@@ -198,7 +198,7 @@ impl Cluster {
         loop {
             let leader = self.leader(candidates).await;
             match self.write(leader, name).await {
-                // It leads no longer, or not yet. Creating a log twice does no harm.
+                // This node isn't the leader at the moment. Creating a log twice does no harm.
                 Err(WriteFailure::NotLeader(_) | WriteFailure::Discarded(_))
                     if started.elapsed() < TIMEOUT =>
                 {

@@ -75,7 +75,8 @@ impl CopiedBatch {
     }
 
     pub(crate) fn decode(entry: &Bytes, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let (first_offset, timestamp) = (Offset(input.varint()?), TimestampMs(input.varint()?));
+        let first_offset = Offset(input.varint()?);
+        let timestamp = TimestampMs(input.varint()?);
         let stored = sized(input)?;
         let (header, at) = PartHeader::parse(stored)?;
         if at == stored.len() || crc32c::crc32c(&stored[at..]) != header.stored_crc32c() {

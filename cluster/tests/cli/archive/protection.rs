@@ -40,7 +40,8 @@ fn shortfalls(cluster: &Cluster) -> Vec<String> {
 fn no_second_archive_begins_below_an_empty_mount_point() {
     let cluster = Cluster::of(1);
     cluster.ok(&["log", "create", "l", "--max-records", "2"]);
-    let (mount_point, disk) = (cluster.path("mnt"), cluster.path("disk"));
+    let mount_point = cluster.path("mnt");
+    let disk = cluster.path("disk");
     let archive = mount_point.join("prod").display().to_string();
     let nightly = ["archive", "run", "--once", "--alarm-after", "25h", "--to", &archive];
     cluster.ok(&nightly);

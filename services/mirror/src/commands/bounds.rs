@@ -36,7 +36,8 @@ pub(super) async fn of_rejoin(sites: &Sites) -> Result<String> {
 /// How a switch changes the bound of the `new` source, which gets the limits of the `old` one.
 /// Empty if they had the same.
 pub(super) fn of_switch(new: &Site, old: &Site) -> String {
-    let (own_ms, taken_ms) = (bound_of(&new.rows), bound_of(&old.rows));
+    let own_ms = bound_of(&new.rows);
+    let taken_ms = bound_of(&old.rows);
     if own_ms == taken_ms {
         return String::new();
     }

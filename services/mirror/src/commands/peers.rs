@@ -76,7 +76,8 @@ impl Peer {
                  end it here too with `quorate mirror delete --keep-copies {name}`."
             ));
         }
-        let (own_ms, other_ms) = (bound_of(&link.groups), self.other_bound_ms(link)?);
+        let own_ms = bound_of(&link.groups);
+        let other_ms = self.other_bound_ms(link)?;
         (own_ms == 0 || other_ms == 0).then(|| {
             format!(
                 "{} Give both the same with `quorate mirror set --max-loss TIME --from {} {name}`.",
@@ -88,7 +89,8 @@ impl Peer {
 
     /// Two bounds that differ may be meant to.
     pub fn remark(&self, link: &Link) -> Option<String> {
-        let (own_ms, other_ms) = (bound_of(&link.groups), self.other_bound_ms(link)?);
+        let own_ms = bound_of(&link.groups);
+        let other_ms = self.other_bound_ms(link)?;
         (own_ms > 0 && other_ms > 0).then(|| difference(own_ms, other_ms))
     }
 }
