@@ -126,8 +126,8 @@ pub struct TokenArgs {
     confirm the change, the command lists them and exits with 3; reads on those nodes may follow \
     the old rules for up to auth.max_rules_age_s.\n\n\
     The command also revokes at each site that --other-site or the profile's other_sites names. It \
-    exits with 3 if one of them doesn't confirm that, and with 4 if it leaves a site's own principal \
-    of that name alone. It warns of linked sites for which it has no profile.")]
+    exits with 3 if one of them doesn't confirm that. It warns of a site that keeps its own principal \
+    of that name, and of linked sites for which it has no profile.")]
 pub struct RevokeArgs {
     /// The principal's name
     pub name: String,

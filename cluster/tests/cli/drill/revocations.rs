@@ -32,8 +32,9 @@ fn a_revocation_is_made_at_the_other_site_and_grants_nothing_there() {
     assert_eq!(shop["revoked_certificates"][0], CERTIFICATE);
     assert_eq!(shop["rules"][0]["actions"].to_string(), r#"["read"]"#);
 
-    assert_eq!(at_both("access add shop --only --allow view:*", 4)["result"], "kept");
-    let kept = at_both("access revoke boss", 4);
+    assert_eq!(at_both("access add shop --only --allow view:*", 0)["result"], "kept");
+    let kept = at_both("access revoke boss", 0);
+    assert_eq!(kept["result"], "kept");
     us.ok(&["access", "show", "boss"]);
     eu.paste_ok(kept["fix"].as_str().expect("a command"));
     us.fails(&["access", "show", "boss"], 1);

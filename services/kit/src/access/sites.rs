@@ -144,14 +144,14 @@ impl Elsewhere {
         }
     }
 
-    /// The exit code of a command whose own site has resulted in `here`.
+    /// The exit code of a command whose own site has resulted in `here`. A site that keeps a principal of its own
+    /// only gets a warning, because scripts that change one site after the other must go on.
     #[must_use]
     pub fn exit(&self, here: Exit) -> Exit {
         match here {
             Exit::Ok if self.has(Outcome::Unconfirmed) || self.has(Outcome::PartlyConfirmed) => {
                 Exit::Unknown
             }
-            Exit::Ok if self.has(Outcome::Kept) => Exit::Differs,
             here => here,
         }
     }

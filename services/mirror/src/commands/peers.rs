@@ -67,38 +67,27 @@ impl Peer {
         Some(bound_of(&rows)).filter(|ms| !rows.is_empty() && *ms != bound_of(&link.groups))
     }
 
-    /// A difference that needs attention: only one site has the link, or a bound on loss.
+    /// Only one site has the link.
     pub fn attention(&self, link: &Link) -> Option<String> {
-        let name = shell::operand(&link.name);
-        if !self.names.contains(&link.name) {
-            return Some(format!(
-                "The other site has no such link, so no runner can copy. If it was deleted there, \
-                 end it here too with `quorate mirror delete --keep-copies {name}`."
-            ));
-        }
-        let own_ms = bound_of(&link.groups);
-        let other_ms = self.other_bound_ms(link)?;
-        (own_ms == 0 || other_ms == 0).then(|| {
+        (!self.names.contains(&link.name)).then(|| {
             format!(
-                "{} Give both the same with `quorate mirror set --max-loss TIME --from {} {name}`.",
-                difference(own_ms, other_ms),
-                self.profile
+                "The other site has no such link, so no runner can copy. If it was deleted there, \
+                 end it here too with `quorate mirror delete --keep-copies {}`.",
+                shell::operand(&link.name)
             )
         })
     }
 
-    /// Two bounds that differ may be meant to.
+    /// Bounds on loss that differ may be meant to, and a rejoin or a switch carries one over.
     pub fn remark(&self, link: &Link) -> Option<String> {
-        let own_ms = bound_of(&link.groups);
         let other_ms = self.other_bound_ms(link)?;
-        (own_ms > 0 && other_ms > 0).then(|| difference(own_ms, other_ms))
+        Some(format!(
+            "--max-loss is {} here and {} at the other site, and only the source's applies. To give \
+             both the same, run `quorate mirror set --max-loss TIME --from {} {}`.",
+            describe(bound_of(&link.groups)),
+            describe(other_ms),
+            self.profile,
+            shell::operand(&link.name)
+        ))
     }
-}
-
-fn difference(own_ms: u64, other_ms: u64) -> String {
-    format!(
-        "--max-loss is {} here and {} at the other site, and only the source's applies.",
-        describe(own_ms),
-        describe(other_ms)
-    )
 }
