@@ -12,6 +12,9 @@ use crate::{
     world::{World, mirror},
 };
 
+/// The finding for data of the past that differs from what was written.
+pub(super) const CHANGED: &str = "past-changed";
+
 /// Something that the log with this name holds.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(super) enum Part {
@@ -110,7 +113,7 @@ impl Part {
         }
         let what =
             format!("the {} {items} of {log} are not the {} it had", found.count, expected.count);
-        (found.checksum != expected.checksum).then_some(Finding { name: "past-changed", what })
+        (found.checksum != expected.checksum).then_some(Finding { name: CHANGED, what })
     }
 }
 

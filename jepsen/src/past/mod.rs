@@ -3,6 +3,7 @@
 //! - `cache` keeps one past for each shape of cluster, and `build` makes a missing one.
 //! - [`logs`], [`tables`], `queue` and `abandoned` write its parts.
 //! - `queue` also checks that new jobs get done, and `inventory` that nothing is lost.
+//! - `rows` keeps the cold table in use during a soak.
 
 mod abandoned;
 mod build;
@@ -10,6 +11,7 @@ mod cache;
 mod inventory;
 pub mod logs;
 mod queue;
+mod rows;
 pub mod tables;
 
 use std::{path::Path, time::Duration};
@@ -89,6 +91,12 @@ impl Past {
         site.set_read_latency(READ_LATENCY)?;
         let worker = Worker::new(site.client()?, self.retries, world.recorder.clone());
         self.clients.spawn(worker.run(self.is_ending.subscribe()));
+        if world.topology.soak.is_some() {
+            let client = site.client()?.with_timeout(TIMEOUT);
+            let seed = world.seed.fork("cold rows");
+            let is_ending = self.is_ending.subscribe();
+            self.clients.spawn(rows::run(client, world.recorder.clone(), seed, is_ending));
+        }
 
         let client = site.client()?;
         let recorder = world.recorder.clone();

@@ -96,11 +96,20 @@ pub async fn put_cold(client: &Client, keys: &[String]) -> Result<()> {
     put(&client.table(COLD), keys, COLD_BYTES, None).await
 }
 
+/// The value that [`put_cold`] gives this key.
+pub(super) fn cold_value(key: &str) -> Vec<u8> {
+    value(key, COLD_BYTES)
+}
+
+fn value(key: &str, bytes: usize) -> Vec<u8> {
+    noise(&mut Seed::new(0).fork(key), bytes)
+}
+
 async fn put(table: &Table, keys: &[String], bytes: usize, ttl: Option<Duration>) -> Result<()> {
     for keys in keys.chunks(ROWS_PER_WRITE) {
         let mut write = table.write();
         for key in keys {
-            let value = noise(&mut Seed::new(0).fork(key), bytes);
+            let value = value(key, bytes);
             write = match ttl {
                 Some(ttl) => write.put_with_ttl(key.clone(), value, ttl),
                 None => write.put(key.clone(), value),

@@ -19,9 +19,6 @@ pub(super) fn conflicts(plan: &Plan) -> Vec<String> {
     if plan.needs().contains(&Need::SmallDisks) {
         reasons.push("disks that are filled are in memory, where a past is never cold".to_owned());
     }
-    if topology.soak.is_some() {
-        reasons.push("all data of a soak expires, so it takes no past".to_owned());
-    }
     if topology.set.iter().any(|setting| setting.starts_with(OUTAGES_COUNT)) {
         reasons.push(format!("with {OUTAGES_COUNT}, the past may expire during its outage"));
     }

@@ -42,7 +42,7 @@ impl Service {
     }
 }
 
-/// Makes a run a soak: all data expires, and what the processes use has to be level.
+/// Makes a run a soak: what its clients write expires, and what the processes use has to be level.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Soak {
     /// How long the logs and the archives keep records.

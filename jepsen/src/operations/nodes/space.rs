@@ -12,6 +12,12 @@ const MIB: usize = 1 << 20;
 /// The stem of the log that fills the disks, and the operator's file with its records.
 const BULK: &str = "bulk";
 
+/// The bulk is appended in pieces of this size.
+const PIECE_MIB: usize = 4;
+
+/// So many pieces make the nodes purge their Raft logs.
+const BULK_PIECES: usize = 10;
+
 /// The time that the nodes get to purge their Raft logs.
 const PURGE: Duration = Duration::from_secs(3);
 
@@ -28,7 +34,13 @@ pub(super) async fn restart_behind(operator: &Operator<'_>) -> Result<()> {
     machine.set_reserved(true);
     operator.stop(node).await?;
     operator.check_appends("ready-too-early").await?;
-    append_bulk(operator, 40).await?;
+    // An earlier operation's deletion may still be freeing its space, which is done in steps.
+    for _ in 0..BULK_PIECES {
+        operator
+            .context
+            .until("the bulk is appended", async || append_piece(operator).await)
+            .await?;
+    }
     tokio::time::sleep(PURGE).await;
     let filler = machine.dir().join("filler");
     let mut file = fs::File::create(&filler)?;
@@ -51,7 +63,7 @@ pub(super) async fn restart_behind(operator: &Operator<'_>) -> Result<()> {
 
 pub(super) async fn fill_and_delete(operator: &Operator<'_>) -> Result<()> {
     let why = loop {
-        if let Err(why) = append_bulk(operator, 4).await {
+        if let Err(why) = append_piece(operator).await {
             break why;
         }
     };
@@ -78,10 +90,10 @@ fn bulk_log(operator: &Operator<'_>) -> Result<String> {
     operator.log_in(operator.place.group, BULK).context("the group has no logs")
 }
 
-async fn append_bulk(operator: &Operator<'_>, mib: usize) -> Result<()> {
+async fn append_piece(operator: &Operator<'_>) -> Result<()> {
     let file = operator.site.own(BULK);
     let line = quorate_local::noise(0, MIB / 16 - 1) + "\n";
-    fs::write(&file, line.repeat(16 * mib))?;
+    fs::write(&file, line.repeat(16 * PIECE_MIB))?;
     let mut append = operator.cli(&["append", &bulk_log(operator)?, "--create"])?;
     append.args(["--batch-bytes", "256KiB", "--timeout", "10s"]).arg(&file);
     let appended = commands::run(append).await;
