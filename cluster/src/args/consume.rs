@@ -146,9 +146,9 @@ pub struct ConsumeArgs {
     every cursor of that log gets it; the command names the other cursors. It stops at a dead \
     letter for a table or a compacted topic, unless --overwrite names that. \
     A cursor named redrive on the dead-letter log tracks \
-    progress, so each record is sent once, even if this command is interrupted and run again. Dead \
-    letters that were restored with --prefix go to the restored copy of their log. For a \
-    partition in another group, an interruption can make the next run repeat the last records.")]
+    progress, so each record is sent once, even if this command is interrupted and run again. For a \
+    partition in another group, the next run must come within a day. Dead letters that were \
+    restored with --prefix go to the restored copy of their log.")]
 pub struct RedriveArgs {
     /// The dead-letter log
     pub log: String,

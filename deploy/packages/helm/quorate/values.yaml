@@ -257,8 +257,8 @@ archive:
     credentialsSecret: ""
     instanceCredentials: false
 
-# Pods of `quorate mirror run`, for links between this cluster and others. Create each link with
-# `quorate mirror create` first.
+# Pods of `quorate mirror run`, for links between this cluster and others. Each waits until its link is
+# created with `quorate mirror create`.
 mirror:
   # For example: [{ name: dr, fromSecret: site-eu }]
   # The secret has the other site's profile under the key `from.toml`, and the files that the profile names (authority,

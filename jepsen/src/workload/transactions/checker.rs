@@ -1,4 +1,4 @@
-//! The rules for Kafka's transactions (docs/guarantees.md, G22).
+//! The rules for Kafka's transactions (docs/guarantees.md, G25).
 
 use std::collections::{BTreeMap, BTreeSet};
 
