@@ -24,7 +24,8 @@ fn commands_in_the_errors_of_an_sdk_reach_their_cluster_and_keep_its_records() {
     site.ok(&["log", "create", "l1", "--trim-acknowledged"]);
     site.quorate_with(&["append", "l1"], b"a\nb\n");
     let follow = |error: quorate_client::Error, arguments: &str| {
-        usual.paste_ok(&format!("{} {arguments}", quoted_command(error.message())));
+        let command = quoted_command(error.message());
+        usual.paste_ok(&format!("{} {arguments}", command.trim_end_matches(" LINK")));
     };
     block_on(async {
         let client = site.client();
