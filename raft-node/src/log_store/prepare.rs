@@ -69,6 +69,9 @@ struct Pool {
     disk: Arc<dyn Disk>,
     /// Locked while a spare gets zeros: they must never reach a file that has become a segment.
     ready: Mutex<Vec<Spare>>,
+    /// Locked on a full disk from the check of its free space until the allocation, so that the two
+    /// threads don't both count on the same space.
+    last_space: Mutex<()>,
     next_number: AtomicU64,
     shared: Arc<Shared>,
 }
@@ -100,6 +103,7 @@ impl Preparer {
             method,
             disk: options.disk.clone(),
             ready: Mutex::new(spares.collect()),
+            last_space: Mutex::default(),
             next_number: AtomicU64::new(next_number),
             shared,
         });
@@ -158,10 +162,10 @@ impl Preparer {
         Counters::add(&shared.counters.unprepared, u64::from(ready.is_none() && !was_waiting));
         let spare = match ready {
             Some(spare) => Ok(spare),
-            None if !may_take_last_space && self.pool.would_take_last_space()? => {
-                Err(Failure::Temporary(io::Error::from_raw_os_error(libc::ENOSPC)))
-            }
-            None => self.pool.make(),
+            None if may_take_last_space => self.pool.make(),
+            None => self.pool.make_with_headroom().and_then(|spare| {
+                spare.ok_or(Failure::Temporary(io::Error::from_raw_os_error(libc::ENOSPC)))
+            }),
         };
         shared.lacks_segment.store(spare.is_err(), Ordering::Relaxed);
         shared.writes.advance();
@@ -294,21 +298,24 @@ impl Pool {
         filled.map(drop)
     }
 
-    /// Whether a new spare would leave too little for the flushes and snapshots that free space.
-    fn would_take_last_space(&self) -> io::Result<bool> {
-        let is_full = *self.shared.pressure.lock() >= Pressure::Full;
+    /// Returns `None` if a new spare would leave too little for the flushes and snapshots that free space.
+    fn make_with_headroom(&self) -> Result<Option<Spare>, Failure> {
+        if *self.shared.pressure.lock() < Pressure::Full {
+            return self.make().map(Some);
+        }
+        let _turn = self.last_space.lock();
         let needed = self.bytes + self.shared.headroom_bytes.load(Ordering::Relaxed);
-        Ok(is_full && volume::free_bytes(&self.dir)? < needed)
+        if volume::free_bytes(&self.dir)? < needed {
+            return Ok(None);
+        }
+        self.make().map(Some)
     }
 
     /// Returns `false` if a spare would take the last space.
     fn allocate_spares(&self, pressure: Pressure) -> Result<bool, Failure> {
         let wanted = if pressure == Pressure::None { self.wanted } else { self.wanted.min(1) };
         while self.ready().len() < wanted {
-            if self.would_take_last_space()? {
-                return Ok(false);
-            }
-            let spare = self.make()?;
+            let Some(spare) = self.make_with_headroom()? else { return Ok(false) };
             self.ready().push(spare);
         }
         Ok(true)
@@ -368,26 +375,53 @@ pub(super) fn next_number(spares: &[PathBuf]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
+    use std::{fs, path::Path, sync::Barrier};
 
-    use super::{super::durability::RealDisk, *};
+    use super::{
+        super::{durability::RealDisk, tests::full_disk::SmallDisk},
+        *,
+    };
 
-    #[test]
-    fn a_newer_segment_is_never_freed_before_an_older_one() {
-        let dir = tempfile::tempdir().unwrap();
-        let shared = Arc::new(Shared::new(std::collections::BTreeMap::new()));
-        let pool = Pool {
-            dir: dir.path().to_owned(),
-            // Differs from the files' size, so that both are removed.
-            bytes: 1,
+    fn pool(dir: &Path, bytes: u64) -> Pool {
+        Pool {
+            dir: dir.to_owned(),
+            bytes,
             wanted: 0,
             kept: 1,
             method: Method::Fdatasync,
             disk: Arc::new(RealDisk),
             ready: Mutex::default(),
+            last_space: Mutex::default(),
             next_number: AtomicU64::new(0),
-            shared,
+            shared: Arc::new(Shared::new(std::collections::BTreeMap::new())),
+        }
+    }
+
+    #[test]
+    fn two_threads_do_not_both_take_the_space_for_one_segment() {
+        let Some(disk) = SmallDisk::mount() else { return };
+        let pool = pool(disk.path(), 4 << 20);
+        *pool.shared.pressure.lock() = Pressure::Full;
+        pool.shared.headroom_bytes.store(12 << 20, Ordering::Relaxed);
+        let start = Barrier::new(2);
+        let make = || {
+            start.wait();
+            pool.make_with_headroom().unwrap()
         };
+        for _ in 0..200 {
+            let made =
+                thread::scope(|scope| [scope.spawn(make), scope.spawn(make)].map(|it| it.join()));
+            let spares: Vec<Spare> = made.into_iter().filter_map(Result::unwrap).collect();
+            assert_eq!(spares.len(), 1);
+            fs::remove_file(&spares[0].path).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_newer_segment_is_never_freed_before_an_older_one() {
+        let dir = tempfile::tempdir().unwrap();
+        // The size differs from that of the files, so that both are removed.
+        let pool = pool(dir.path(), 1);
         let (older, younger) = (dir.path().join("1"), dir.path().join("2"));
         // A directory can't be removed as a file.
         fs::create_dir(&older).unwrap();

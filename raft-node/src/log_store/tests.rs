@@ -2,7 +2,7 @@
 
 mod damage;
 mod failing_disk;
-mod full_disk;
+pub(super) mod full_disk;
 mod in_flight;
 mod lost_files;
 mod power_loss;

@@ -1,13 +1,31 @@
 //! A log that has filled its disk gets out of that by a purge.
 
-use std::{process::Command, sync::mpsc, time::Duration};
+use std::{path::Path, process::Command, sync::mpsc, time::Duration};
 
 use futures::FutureExt;
 
 use super::{super::*, all, append, entry, open_with, options, run, scratch, spares::wait_for};
 
-/// A disk for four segments, which is unmounted when this is dropped.
-struct SmallDisk(tempfile::TempDir);
+/// A disk for four segments of 4 MiB, which is unmounted when this is dropped.
+pub struct SmallDisk(tempfile::TempDir);
+
+impl SmallDisk {
+    /// Reports a skip and returns `None` if this process may not mount.
+    pub fn mount() -> Option<Self> {
+        let disk = Self(scratch());
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", "size=18m", "none"]).arg(disk.path());
+        if !mount.output().is_ok_and(|done| done.status.success()) {
+            quorate_local::skip("mount", "full disks need the right to mount");
+            return None;
+        }
+        Some(disk)
+    }
+
+    pub fn path(&self) -> &Path {
+        self.0.path()
+    }
+}
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
@@ -26,13 +44,8 @@ fn entries_leave_half_of_the_reserve_free() {
 }
 
 fn fill_and_purge(pressure: Pressure, segments: u64) {
-    let disk = SmallDisk(scratch());
-    let dir = disk.0.path();
-    let mut mount = Command::new("mount");
-    mount.args(["-t", "tmpfs", "-o", "size=18m", "none"]).arg(dir);
-    if !mount.output().is_ok_and(|done| done.status.success()) {
-        return quorate_local::skip("mount", "full disks need the right to mount");
-    }
+    let Some(disk) = SmallDisk::mount() else { return };
+    let dir = disk.path();
     let options = || Options { segment_bytes: 4 << 20, ..options() };
     let (store, _) = open_with(dir, options());
     store.space().adapt(pressure, 8 << 20);
