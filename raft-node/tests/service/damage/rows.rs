@@ -105,14 +105,17 @@ async fn with_unrepairable_row(nodes: Range<usize>) -> Scene {
 async fn a_majority_that_cannot_apply_refuses_appends_and_still_gives_records_up() {
     let scene = with_unrepairable_row(1..3).await;
     let client = sdk(&scene.cluster);
-    client.table("t").write().put("0400", "new").commit().await.expect("node 1 applies it");
     let filler = quorate_local::noise(0, 500_000);
     let fill = async || {
         append_if(&mut scene.cluster.logs(0), "filler", &[&filler], Default::default()).await
     };
-    let is_refused = async || match fill().await {
-        Err(status) if status.message().contains("wait for a repair") => Ok(status),
-        other => Err(format!("{other:?}")),
+    let is_refused = async || {
+        // If a damaged replica leads, it can't answer this write, and a retry is refused.
+        send(&scene, 400).await;
+        match fill().await {
+            Err(status) if status.message().contains("wait for a repair") => Ok(status),
+            other => Err(format!("{other:?}")),
+        }
     };
     let refusal = detail(&until(TIMEOUT, is_refused).await.expect("a bound"));
     assert_eq!((refusal.kind(), refusal.effect()), (ErrorKind::Unavailable, Effect::None));
