@@ -143,6 +143,11 @@ impl Inventory {
         self.0.push((part, Tally { count, checksum: None }));
     }
 
+    /// Stops expecting the locks, which are deleted after 25 minutes without a holder.
+    pub(super) fn forget_locks(&mut self) {
+        self.0.retain(|(part, _)| !matches!(part, Part::WriterEpoch(_)));
+    }
+
     /// Reads each part at the site that accepts its appends, and reports every difference.
     pub(super) async fn check(&self, world: &World) -> Result<()> {
         let first = world.site(0).client()?;

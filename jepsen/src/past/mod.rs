@@ -92,6 +92,7 @@ impl Past {
         let worker = Worker::new(site.client()?, self.retries, world.recorder.clone());
         self.clients.spawn(worker.run(self.is_ending.subscribe()));
         if world.topology.soak.is_some() {
+            self.inventory.forget_locks();
             let client = site.client()?.with_timeout(TIMEOUT);
             let seed = world.seed.fork("cold rows");
             let is_ending = self.is_ending.subscribe();

@@ -15,8 +15,11 @@ use super::{
 };
 use crate::{finding::Finding, record::Recorder};
 
-/// At this rate, the whole table is replaced several times an hour.
-const ROWS_PER_ROUND: usize = 16;
+const READS_PER_ROUND: usize = 16;
+
+/// A node rewrites its files when half of their content is replaced. At this rate, that takes less
+/// time than a window of the verdict.
+const WRITES_PER_ROUND: usize = 128;
 
 /// The table's log keeps this many of the replacements, so that it doesn't grow.
 const KEPT_RECORDS: u64 = 1_000;
@@ -29,7 +32,7 @@ pub(super) async fn run(
     is_ending: watch::Receiver<bool>,
 ) {
     match use_rows(&client, &recorder, seed, is_ending).await {
-        Ok(rows) => recorder.summarize(format!("past: {rows} cold rows were read and replaced")),
+        Ok(rows) => recorder.summarize(format!("past: {rows} cold rows were replaced")),
         Err(why) => recorder.failed(format!("using the rows of {COLD}: {why:#}")),
     }
 }
@@ -44,20 +47,19 @@ async fn use_rows(
     client.set_retention(COLD, Some(&retention), None).await.context("limiting its log")?;
     let table = client.table(COLD);
     let mut keys = tables::disposable_keys();
-    let mut used = 0;
+    let mut replaced = 0;
     while !*is_ending.borrow() {
         seed.shuffle(&mut keys);
-        let chosen = &keys[..ROWS_PER_ROUND];
-        for key in chosen {
+        for key in &keys[..READS_PER_ROUND] {
             let began = Instant::now();
             let found = table.get(key.clone(), &Consistency::linearizable()).await?;
             recorder.timed("reading a cold row".to_owned(), began.elapsed());
             let is_intact = found.row.is_some_and(|row| row.value == tables::cold_value(key));
             ensure!(is_intact, Finding { name: CHANGED, what: format!("{key} lost its value") });
         }
-        tables::put_cold(client, chosen).await?;
-        used += chosen.len();
+        tables::put_cold(client, &keys[..WRITES_PER_ROUND]).await?;
+        replaced += WRITES_PER_ROUND;
         sleep(PAUSE).await;
     }
-    Ok(used)
+    Ok(replaced)
 }
