@@ -2,7 +2,7 @@
 
 mod continuity;
 mod coverage;
-mod lost_batch;
+pub mod lost_batch;
 mod protection;
 mod stores;
 

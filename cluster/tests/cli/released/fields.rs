@@ -6,6 +6,7 @@ use quorate_client::ClaimOptions;
 
 use super::answers::Answers;
 use crate::{
+    archive::lost_batch::lose_a_batch,
     cluster::Cluster,
     sites::{Site, block_on},
 };
@@ -78,6 +79,10 @@ fn tables_keep_their_released_fields() {
     answers.add(&cluster, "delete-key", "t ada");
     answers.add(&cluster, "get --history", "t ada");
     answers.add(&cluster, "delete-key --prefix", "t b");
+    run(&cluster, "log create jobs");
+    answers.add_with(&cluster, "append --after", "3d jobs --id reminder", "remind\n");
+    answers.add(&cluster, "scan --scheduled", "jobs");
+    answers.add(&cluster, "delete-key --scheduled", "jobs reminder");
     answers.compare("table-fields");
 }
 
@@ -88,6 +93,9 @@ fn topics_keep_their_released_fields() {
     answers.add(&site, "topic create", "t --partitions 1 --max-age 1d");
     answers.add_with(&site, "topic produce", "t --key-separator =", "a=1\nb=2\n");
     answers.add(&site, "topic consume", "t --cursor c --limit 1");
+    answers.add(&site, "topic read", "t");
+    answers.add(&site, "topic tail", "t --from oldest --limit 1");
+    answers.add(&site, "topic rewind", "t c --to oldest");
     claim(&site, "t", "c");
     answers.add(&site, "topic grow", "t --partitions 2");
     answers.add(&site, "topic configure", "t --max-age 2d");
@@ -97,7 +105,48 @@ fn topics_keep_their_released_fields() {
     block_on(async { site.client().delete_log("t/1", None).await }).expect("a partition is lost");
     answers.add(&site, "topic recreate", "t --partition 1");
     answers.add(&site, "topic delete", "t --yes");
+    run(&site, "topic create rows --table");
+    site.quorate_with(&["topic", "produce", "rows", "--key-separator", "="], b"a=1\n");
+    answers.add(&site, "topic scan", "rows");
     answers.compare("topic-fields");
+}
+
+#[test]
+fn principals_keep_their_released_fields() {
+    let cluster = Cluster::secured();
+    let mut answers = Answers::default();
+    run(&cluster, "log create t");
+    answers.add(&cluster, "access add", "shop --allow read:t");
+    answers.add(&cluster, "access token", "shop");
+    answers.add(&cluster, "access show", "shop");
+    answers.add(&cluster, "access list", "");
+    answers.add(&cluster, "access explain", "shop read t");
+    answers.add(&cluster, "access whoami", "");
+    answers.compare("access-fields");
+}
+
+#[test]
+fn maintenance_keeps_its_released_fields() {
+    let mut cluster = Cluster::of(1);
+    let mut answers = Answers::default();
+    let outbox = cluster.path("outbox").display().to_string();
+    run(&cluster, "log create clicks");
+    answers.add_with(&cluster, "append --outbox", &format!("{outbox} clicks"), "one\n");
+    answers.add(&cluster, "outbox status", &outbox);
+    answers.add(&cluster, "outbox repair", &outbox);
+    answers.add(&cluster, "clock accept", "--yes");
+    answers.add(&cluster, "leaders show", "");
+    answers.add(&cluster, "upgrade check", &format!("--status-pages {}", cluster.http_address(1)));
+    answers.add(&cluster, "upgrade finish", "");
+    lose_a_batch(&mut cluster);
+    answers.add(&cluster, "log give-up", "clicks --from 1 --before 2 --yes");
+
+    let of_three = Cluster::of(3);
+    answers.add(&of_three, "leaders prefer", "--none");
+    answers.add(&of_three, "placement enable", "");
+    answers.add(&of_three, "placement pause", "");
+    answers.add(&of_three, "placement resume", "");
+    answers.compare("maintenance-fields");
 }
 
 #[test]
