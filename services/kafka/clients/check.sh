@@ -168,7 +168,7 @@ decode() {
 # The start of the command for a Java program in the fault suite. With SASL, Kafka's client looks up the name of each
 # broker's address in its network thread. The suite's namespaces reach no DNS server, so it gets only the hosts file.
 SMALL_JVM=(java -Xmx256m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Djava.net.preferIPv4Stack=true
-  -Djdk.net.hostsFile=/etc/hosts
+  -Djdk.net.hosts.file=/etc/hosts
   "-Dlog4j2.configurationFile=$ROOT/bench/kafka/log4j2.properties" -cp "$TOOLS/classes:$TOOLS/kafka/*")
 
 # members LIBRARY: installs the program that runs a group's members in the fault suite, and prints its command, a word
