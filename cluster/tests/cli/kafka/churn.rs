@@ -240,6 +240,7 @@ impl Scene {
     fn await_the_ends(&self) {
         let began = Instant::now();
         let mut skips = 0;
+        let topic_bytes = format!("bytes in {TOPIC}");
         self.cluster.wait("the things to end", |_| {
             // A skip makes the gateway's calls time out, so they get some real time between two.
             if began.elapsed() >= SKIP_EVERY * skips {
@@ -248,12 +249,15 @@ impl Scene {
                 self.time.skip(2 * DAY);
                 skips += 1;
             }
-            let stored = self.stored();
+            let mut stored = self.stored();
+            stored.remove(&topic_bytes);
             if skips > MOST_SKIPS {
                 assert_eq!(stored, at_rest(), "{}", self.gateway.process.last_lines(20));
             }
             stored == at_rest()
         });
+        // To the node, each skip is an outage, after which it leaves topics alone for half a minute.
+        self.cluster.wait("an empty topic", |_| !self.stored().contains_key(&topic_bytes));
     }
 
     fn logs(&self) -> Vec<LogInfo> {
