@@ -140,12 +140,17 @@ async fn a_replica_that_cannot_apply_stops_taking_entries_and_catches_up_after_i
     };
     until(TIMEOUT, is_refused).await.expect("a bound");
     let leader = scene.cluster.leader().await;
-    let sent = scene.cluster.status(leader).await.expect("it runs").last_log_index;
-    for _ in 0..3 {
-        fill().await.expect("the other replicas serve");
-    }
-    let lost = scene.advised_loss(leader).await;
-    assert!(scene.cluster.status(2).await.expect("it runs").last_log_index <= sent);
+    let last_index = async |n| scene.cluster.status(n).await.expect("it runs").last_log_index;
+    // A compaction that meets the lost key stops another replica for a moment. Then the group needs this one.
+    let takes_none = async || {
+        let sent = last_index(leader).await;
+        for _ in 0..3 {
+            fill().await.expect("the other replicas serve");
+        }
+        let lost = scene.advised_loss(leader).await;
+        (last_index(2).await <= sent).then_some(lost).ok_or("it takes entries")
+    };
+    let lost = until(TIMEOUT, takes_none).await.expect("a log that stays as it is");
 
     until(TIMEOUT, || scene.give_up(lost.clone(), &[])).await.expect("placeholders");
     let applied = scene.cluster.applied(leader).await;
