@@ -450,8 +450,11 @@ impl Run {
             return self.no_progress("a log takes no appends".to_owned());
         }
         let mut standstill = Standstill::default();
-        if sites.is_some() && !self.sites_agree() {
-            return self.read_back_sites();
+        if sites.is_some() {
+            sites::lift_bound();
+            if !self.sites_agree() {
+                return self.read_back_sites();
+            }
         }
         if !self.go(settle::TIMEOUT, |_| standstill.look()) {
             return self.no_progress(format!(

@@ -33,6 +33,7 @@ pub enum Order {
     Switch,
     Promote,
     Rejoin,
+    LiftBound,
 }
 
 thread_local! {
@@ -61,6 +62,11 @@ pub fn order(order: Order) -> Option<()> {
         ORDER.set(Some(order));
         verdict::changing((order == Order::Switch).then_some(1 - writing()));
     })
+}
+
+/// Has the bound on loss removed. With one, even an idle source logs confirmations, and never stands still.
+pub fn lift_bound() {
+    assert_eq!(ORDER.replace(Some(Order::LiftBound)), None, "invariant: the operator has finished");
 }
 
 fn problem(host: HostId, what: String) {

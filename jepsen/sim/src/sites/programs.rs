@@ -104,6 +104,9 @@ async fn carry_out(order: Order) -> Result<Option<Order>, quorate_mirror::Error>
             runtime::sleep(Duration::from_millis(world::dice(1000))).await;
             link(OPERATOR, 1, 0).rejoin(&mut Saved::default()).await?;
         }
+        Order::LiftBound => {
+            link(OPERATOR, 1 - writing(), writing()).set_limits(Some(0), None).await?;
+        }
     }
     Ok(None)
 }
