@@ -41,7 +41,7 @@ TEXT
 
 # The versions in the published results.
 ETCD_VERSION=v3.7.5
-NATS_VERSION=v2.15.3
+NATS_VERSION=v2.15.4
 PEERS_DIR=${CARGO_TARGET_DIR:-$ROOT/target}/peers
 VERSUS=$ROOT/bench/kafka/versus.sh
 
