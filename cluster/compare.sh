@@ -39,7 +39,7 @@ Environment:
 TEXT
 }
 
-# The versions in the published results.
+# The versions in the published results. If one needs a newer Go, `go` downloads that, unless GOTOOLCHAIN forbids it.
 ETCD_VERSION=v3.7.5
 NATS_VERSION=v2.15.4
 PEERS_DIR=${CARGO_TARGET_DIR:-$ROOT/target}/peers
