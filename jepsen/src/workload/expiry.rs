@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// The table whose keys expire. Its writer only puts.
-pub const EXPIRING: &str = "expiring";
+const EXPIRING: &str = "expiring";
 const DEFAULT_TTL: Duration = Duration::from_millis(700);
 const PUT_EVERY: Duration = Duration::from_millis(50);
 

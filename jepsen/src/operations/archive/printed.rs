@@ -5,16 +5,14 @@ use std::process::Command;
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use quorate_client::{Client, Consistency};
+use quorate_proto::kafka::TRANSACTION_LOG_PREFIX;
 use serde::Deserialize;
 
 use crate::{
     checks::archive::restored::{Cursor, Shown},
     finding::Finding,
     nemesis::strike::{OWN_LOGS, OWN_TOPICS},
-    workload::{
-        expiry::{EXPIRING, end_of_puts},
-        scheduled,
-    },
+    workload::{expiry::end_of_puts, scheduled},
     world::{archive::records::read, commands},
 };
 
@@ -83,8 +81,8 @@ impl Plan {
             let cursors = target.cursors(&name).await?.into_iter();
             let mut records = read(target.read(&name)).await?;
             let mut next_offset = info.next_offset;
-            if planned.original == EXPIRING {
-                // Restored rows go on to expire, so deletions past the plan's end are the target's own.
+            if planned.original.starts_with(TRANSACTION_LOG_PREFIX) {
+                // Only these rows expire after a restore. Deletions past the plan's end are the target's own.
                 let restored_end = planned.next_offset.max(end_of_puts(target, &name).await?);
                 next_offset = next_offset.min(restored_end);
                 records.retain(|offset, _| *offset < next_offset);
