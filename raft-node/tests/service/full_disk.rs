@@ -21,7 +21,7 @@ use quorate_state_machine::level::FormatLevel;
 use super::{
     alarms, all, append,
     cluster::{Cluster, TIMEOUT},
-    create, read, refused,
+    create, read, refused, stalled_readers,
 };
 use crate::service::append_if;
 
@@ -485,11 +485,12 @@ async fn deleting_small_rows_frees_a_full_disk() {
     deleting_rows_frees_a_full_disk(950).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_stalled_read_of_deleted_records_does_not_keep_the_disk_full() {
-    const RECORDS: u64 = 200;
+const RECORDS: u64 = 200;
+
+/// One node, whose disk is full of the log "a".
+async fn full_of_records() -> Option<(Cluster, SmallDisk)> {
     let cluster = Cluster::on_disk(1);
-    let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
+    let disk = SmallDisk::at(&cluster.data_dir(0))?;
     let cluster = cluster.started(SETTINGS).await;
     cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
     let mut logs = cluster.logs(0);
@@ -500,13 +501,22 @@ async fn a_stalled_read_of_deleted_records_does_not_keep_the_disk_full() {
     }
     disk.keep_nearly_full().await;
     append_until_full(&cluster).await;
+    Some((cluster, disk))
+}
 
-    let mut reader = cluster.logs(0);
-    let mut stalled = reader.read(all("a", Level::Eventual)).await.expect("a read").into_inner();
+async fn trim_frees_the_disk(cluster: &Cluster) {
     let trim =
         TrimLogRequest { name: "a".to_owned(), before_offset: RECORDS, ..Default::default() };
-    logs.trim_log(trim).await.expect("a trim");
-    append_until_taken(&cluster, "last").await;
+    cluster.logs(0).trim_log(trim).await.expect("a trim");
+    append_until_taken(cluster, "last").await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_read_of_deleted_records_does_not_keep_the_disk_full() {
+    let Some((cluster, _disk)) = full_of_records().await else { return };
+    let mut reader = cluster.logs(0);
+    let mut stalled = reader.read(all("a", Level::Eventual)).await.expect("a read").into_inner();
+    trim_frees_the_disk(&cluster).await;
 
     let mut received = 0;
     let end = loop {
@@ -517,4 +527,26 @@ async fn a_stalled_read_of_deleted_records_does_not_keep_the_disk_full() {
     };
     let error = refused(end, ErrorKind::Unavailable);
     assert!(error.retryable && error.message.ends_with(&format!("offset {received}")), "{error:?}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_tail_does_not_keep_the_disk_full() {
+    let Some((cluster, _disk)) = full_of_records().await else { return };
+    let mut stalled = stalled_readers::tail(&cluster, 0).await.expect("a tail");
+    trim_frees_the_disk(&cluster).await;
+    let end = loop {
+        match stalled.message().await {
+            Ok(Some(_)) => {}
+            end => break end,
+        }
+    };
+    refused(end, ErrorKind::Trimmed);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_stream_of_tails_does_not_keep_the_disk_full() {
+    let Some((cluster, _disk)) = full_of_records().await else { return };
+    let mut stalled = stalled_readers::shared_tails(&cluster, 0).await.expect("a stream");
+    stalled.message().await.expect("the tails have begun");
+    trim_frees_the_disk(&cluster).await;
 }

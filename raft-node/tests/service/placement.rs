@@ -73,7 +73,7 @@ pub(super) async fn placed(settings: &str) -> (Cluster, Client) {
     (cluster, client)
 }
 
-fn moving(from: usize, to: usize) -> Change {
+pub(super) fn moving(from: usize, to: usize) -> Change {
     Change::MoveReplica(MoveReplica { group: 1, from: from as u64 + 1, to: to as u64 + 1 })
 }
 

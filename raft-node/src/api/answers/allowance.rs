@@ -72,8 +72,7 @@ impl Allowance {
             let bytes = {
                 let made = make().await?;
                 let bytes = size(&made);
-                if let Some(mut held) = granted.take().or_else(|| self.try_hold(bytes)) {
-                    held.share.iter_mut().for_each(|share| share.set(bytes));
+                if let Some(held) = self.hold_if_free(granted.take(), bytes) {
                     return Ok((made, held));
                 }
                 bytes
@@ -82,12 +81,20 @@ impl Allowance {
         }
     }
 
+    /// Counts a message in the memory that [`Self::wait`] has `granted`, or else in memory that is free now.
+    pub(in crate::api) fn hold_if_free(&self, granted: Option<Held>, bytes: usize) -> Option<Held> {
+        let mut held = granted.or_else(|| self.try_hold(bytes))?;
+        held.share.iter_mut().for_each(|share| share.set(bytes));
+        Some(held)
+    }
+
     fn try_hold(&self, bytes: usize) -> Option<Held> {
         let share = self.account.try_take(if bytes <= SMALL_BYTES { 0 } else { bytes })?;
         Some(Held { share: Some(share), _turn: None })
     }
 
-    async fn wait(&self, bytes: usize) -> Held {
+    /// Lasts at least until the caller has taken the last message that had to wait.
+    pub(in crate::api) async fn wait(&self, bytes: usize) -> Held {
         let turn = self.turn.clone().lock_owned().await;
         // A few dozen of the largest messages would exhaust the budget, which closes even connections that are read.
         let share = match bytes > MAX_BATCH_BYTES {
@@ -99,6 +106,9 @@ impl Allowance {
 }
 
 pub(in crate::api) type Sender<T> = mpsc::Sender<(Result<T, Status>, Held)>;
+
+/// A place in a stream's queue.
+pub(in crate::api) type Slot<T> = mpsc::OwnedPermit<(Result<T, Status>, Held)>;
 
 /// The messages of a stream. Each counts until the next one is asked for.
 pub(in crate::api) struct Receiver<T> {

@@ -18,7 +18,7 @@ use std::{
 use parking_lot::Mutex;
 use quorate_budget::Budget;
 
-pub(super) use self::allowance::{Allowance, Held, Sender, channel};
+pub(super) use self::allowance::{Allowance, Held, Sender, Slot, channel};
 pub use self::body::AnswersLayer;
 use self::body::Reader;
 use super::context::Context;

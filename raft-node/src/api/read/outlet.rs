@@ -44,6 +44,8 @@ pub(super) enum Outlet {
 /// Space for one message.
 #[derive(Default)]
 pub(super) struct Space {
+    /// In a call of its own, unless the caller is gone.
+    slot: Option<answers::Slot<ReadResponse>>,
     in_queue: Option<OwnedSemaphorePermit>,
     /// Its part of the node's budget for answers, once it has records.
     pub held: Held,
@@ -94,17 +96,23 @@ impl Outlet {
 
     /// Waits for space. Tails get it in the order of their calls, so a busy one starves no other.
     pub(super) async fn reserve(&self) -> Space {
-        let Self::Shared(shared) = self else { return Space::default() };
+        let shared = match self {
+            Self::Own(sender) => {
+                let slot = sender.clone().reserve_owned().await.ok();
+                return Space { slot, ..Space::default() };
+            }
+            Self::Shared(shared) => shared,
+        };
         let permit = shared.queue.space.clone().acquire_many_owned(MESSAGE_BYTES as u32).await;
         Space { in_queue: Some(permit.expect("the semaphore is never closed")), ..Space::default() }
     }
 
     /// Returns `false` if the caller is gone.
-    pub(super) async fn send(&self, space: Space, message: Result<ReadResponse, ApiError>) -> bool {
+    pub(super) fn send(&self, space: Space, message: Result<ReadResponse, ApiError>) -> bool {
         match self {
-            Self::Own(sender) => {
-                sender.send((message.map_err(ApiError::into_status), space.held)).await.is_ok()
-            }
+            Self::Own(_) => space.slot.is_some_and(|slot| {
+                !slot.send((message.map_err(ApiError::into_status), space.held)).is_closed()
+            }),
             Self::Shared(shared) => {
                 let result = message.map_or_else(|error| Answer::Error(*error.0), Answer::Ok);
                 shared.send(space, result, None)
@@ -115,7 +123,7 @@ impl Outlet {
     /// Tells the caller why the tail has ended. That needs no credit.
     pub(super) async fn fail(&self, error: ApiError) {
         let space = self.reserve().await;
-        self.send(space, Err(error)).await;
+        self.send(space, Err(error));
     }
 }
 
@@ -179,7 +187,7 @@ impl SharedOutlet {
     /// Returns `false` if the caller is gone.
     pub(super) fn send(
         &self,
-        Space { in_queue, held }: Space,
+        Space { in_queue, held, .. }: Space,
         result: Answer,
         quiet: Option<Quiet>,
     ) -> bool {
@@ -188,7 +196,7 @@ impl SharedOutlet {
         answer.cost_bytes = u32::try_from(cost_bytes).expect("a message is a few MiB");
         self.credit_bytes.fetch_sub(answer.cost_bytes.into(), Ordering::AcqRel);
         let in_queue = in_queue.and_then(|mut all| all.split(cost_bytes.min(MESSAGE_BYTES)));
-        let _space = Space { in_queue, held };
+        let _space = Space { slot: None, in_queue, held };
         !self.closed.is_cancelled()
             && self.queue.answers.send(Queued { answer, quiet, _space }).is_ok()
     }
@@ -214,7 +222,7 @@ mod tests {
         for _ in 0..2 * QUEUE_BYTES / MESSAGE_BYTES - 1 {
             let tail = outlet(&queue);
             let space = tail.reserve().now_or_never().expect("there is space");
-            assert!(tail.send(space, Ok(half.clone())).await);
+            assert!(tail.send(space, Ok(half.clone())));
         }
         assert!(outlet(&queue).reserve().now_or_never().is_none());
         queued.recv().await.unwrap();

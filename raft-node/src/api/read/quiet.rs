@@ -7,7 +7,11 @@
 //! The stream's task owns this state, and changes it in the order in which answers leave. So the
 //! caller always agrees on which tails are quiet.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use quorate_proto::v1::{Consistency, GroupProof, Level, TailRequest};
@@ -31,7 +35,9 @@ pub(super) const PROOF_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A tail that has sent all of its log. Dropping this wakes the tail.
 pub(super) struct Quiet {
-    pub replica: Arc<Replica>,
+    pub group: GroupId,
+    /// A stream that is not read keeps this for any time, and must not keep a replica that has moved away.
+    pub replica: Weak<Replica>,
     pub request: Arc<TailRequest>,
     /// From before the view of its last header.
     pub since: Since,
@@ -39,7 +45,8 @@ pub(super) struct Quiet {
 }
 
 pub(super) struct Proof {
-    replica: Arc<Replica>,
+    group: GroupId,
+    replica: Weak<Replica>,
     /// The replica's tails were told of everything that was acknowledged before this moment.
     asked: Option<BootInstant>,
 }
@@ -61,7 +68,7 @@ impl QuietTails {
     }
 
     pub(super) fn add(&mut self, tag: u64, quiet: Quiet) {
-        let group = quiet.replica.group().id;
+        let group = quiet.group;
         if !self.by_group.contains_key(&group) {
             self.start_proof(&quiet);
         }
@@ -80,16 +87,19 @@ impl QuietTails {
     fn start_proof(&self, any: &Quiet) {
         let context = self.context.clone();
         let credentials = self.credentials.clone();
-        let replica = any.replica.clone();
+        let (group, replica) = (any.group, any.replica.clone());
         let request = any.request.clone();
         self.proofs.push(runtime::spawn(async move {
             runtime::next_beat(PROOF_INTERVAL).await;
-            let proven = prove(&context, &replica, &credentials, &request).await;
+            let proven = match replica.upgrade() {
+                Some(replica) => prove(&context, &replica, &credentials, &request).await,
+                None => Ok(None),
+            };
             let asked = proven.unwrap_or_else(|error| {
                 tracing::debug!(?error, "quiet tails get no proof");
                 None
             });
-            Proof { replica, asked }
+            Proof { group, replica, asked }
         }));
     }
 
@@ -99,13 +109,15 @@ impl QuietTails {
     }
 
     /// The message for a proof, which has to be the stream's next answer.
-    pub(super) fn announce(&mut self, Proof { replica, asked }: Proof) -> GroupProof {
-        let group = replica.group().id;
+    pub(super) fn announce(&mut self, Proof { group, replica, asked }: Proof) -> GroupProof {
+        let age = asked
+            .zip(replica.upgrade())
+            .map(|(asked, replica)| replica.reader.freshness().now().since(asked));
         let mut tails = self.by_group.remove(&group).expect("a group with a proof is listed");
         let mut ended = Vec::new();
         tails.retain(|tag, quiet| {
-            let is_covered = asked.is_some()
-                && Arc::ptr_eq(&quiet.replica, &replica)
+            let is_covered = age.is_some()
+                && Weak::ptr_eq(&quiet.replica, &replica)
                 && !quiet.since.has_changed();
             if !is_covered {
                 self.groups.remove(tag);
@@ -117,7 +129,6 @@ impl QuietTails {
             self.start_proof(any);
             self.by_group.insert(group, tails);
         }
-        let age = asked.map(|asked| replica.reader.freshness().now().since(asked));
         GroupProof { group: group.0, age_ms: age.map(errors::age_ms), ended }
     }
 }

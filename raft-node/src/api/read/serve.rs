@@ -87,12 +87,12 @@ fn send(
         let (mut state, mut taken) = (view.state, runtime::now());
         let mut last_call = LastCall::for_reads(&context);
         let mut message = Ok(first);
-        loop {
+        let why = loop {
             if taken.elapsed() >= RENEW_VIEW {
-                match view_with(&replica, &log, cursor.next) {
-                    Some(current) => state = current,
-                    None if context.disk.reserve.is_full() => break,
-                    None => {}
+                if let Some(current) = view_with(&replica, &log, cursor.next) {
+                    state = current;
+                } else if let Err(why) = may_keep_view(&context, &replica, cursor.next) {
+                    break why;
                 }
                 taken = runtime::now();
             }
@@ -106,7 +106,14 @@ fn send(
             let is_among_rows = cursor.is_among_rows(log.start_offset);
             let batches = match futures::poll!(pin!(last_call.over())) {
                 Poll::Ready(()) => Err(ApiError::shutting_down()),
-                Poll::Pending => cursor.step_within(&allowance, source).await,
+                Poll::Pending => {
+                    let revoked = view_revoked(&context, &replica, cursor.next);
+                    tokio::select! {
+                        biased;
+                        stepped = cursor.step_within(&allowance, source) => stepped,
+                        why = revoked => Err(why),
+                    }
+                }
             };
             (message, held) = match batches.map(|batches| batches.expect(COMPLETE)) {
                 Ok((batches, held)) => {
@@ -115,18 +122,32 @@ fn send(
                 }
                 Err(error) => (Err(error.into_status()), Held::default()),
             };
-        }
+        };
         // The caller may take any time to accept the last messages.
         drop((state, replica));
         let is_last = message.is_err() || cursor.done();
         if sender.send((message, held)).await.is_ok() && !is_last {
             // The caller may have gone.
-            let _ = sender
-                .send((Err(ended_for_space(cursor.next).into_status()), Held::default()))
-                .await;
+            let _ = sender.send((Err(why.into_status()), Held::default())).await;
         }
     });
     Ok((Box::pin(receiver), header))
+}
+
+/// Whether a slow read at `next` may go on keeping its view, and with it whatever was deleted since.
+fn may_keep_view(context: &Context, replica: &Replica, next: Offset) -> Result<(), ApiError> {
+    replica.check_present()?;
+    if context.disk.reserve.is_full() { Err(ended_for_space(next)) } else { Ok(()) }
+}
+
+/// Resolves when a read that waits for memory has to give up its view.
+async fn view_revoked(context: &Context, replica: &Replica, next: Offset) -> ApiError {
+    loop {
+        runtime::sleep(RENEW_VIEW).await;
+        if let Err(why) = may_keep_view(context, replica, next) {
+            return why;
+        }
+    }
 }
 
 /// It is retryable, because only a new read finds out whether the records were deleted, archived or moved.

@@ -331,7 +331,8 @@ pub(in crate::api) async fn scan(
             ended = runtime::timeout(SCAN_LIMIT, rest) => ended.unwrap_or_else(|_| Err(too_slow())),
             () = context.stop.cancelled() => Err(ApiError::shutting_down()),
         };
-        drop(view);
+        // The caller may take any time to accept the error.
+        drop((view, replica));
         if let Err(error) = ended {
             // The caller may have gone.
             let _ = sender.send((Err(error.into_status()), Held::default())).await;

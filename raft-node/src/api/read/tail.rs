@@ -1,5 +1,7 @@
 //! `Tail`: the records that a log has, then the new ones as they are applied.
 
+mod waiting;
+
 use std::{
     pin::pin,
     sync::{
@@ -19,6 +21,7 @@ use quorate_state_machine::{
 };
 use tokio::sync::oneshot;
 
+use self::waiting::Origin;
 use super::{
     Answers, LogQuery, Packings, any,
     archive::{self, Archived, Opened},
@@ -256,10 +259,7 @@ impl Tail {
                 let part = (&mut archived, &mut cursor);
                 Some(Box::pin(self.catch_up(view, &log, part, header_due, last_header)).await?)
             } else {
-                let then = self.send(&view, &log, &mut cursor, header_due, last_header).await?;
-                // While a view is held, data deleted since stays on the disk.
-                drop(view);
-                then
+                self.send(view, &log, &mut cursor, header_due, last_header).await?
             };
             // A caller that keeps records in memory has to learn of a trim.
             if then.is_none() && self.outlet.is_shared() && log.start_offset != reported_start {
@@ -320,44 +320,30 @@ impl Tail {
             unreachable!("only a shared tail is quiet")
         };
         let mut rules_changed = pin!(self.context.access.rules_changed());
+        drop(view.state);
         let space = self.reserve().await?;
         let header = Some(header(&self.context, self.group, &view.provenance, Some(log)));
-        drop(view);
         let is_filtered = self.filter.is_some() || self.request.offsets_only;
         let filtered_to = is_filtered.then_some(log.next_offset.0);
         let message = ReadResponse { header, filtered_to, ..Default::default() };
         let (_waker, woken) = oneshot::channel();
-        let replica = self.replica.clone();
-        let quiet = Quiet { replica, request: self.request.clone(), since: since.clone(), _waker };
+        let quiet = Quiet {
+            group: self.group,
+            replica: Arc::downgrade(&self.replica),
+            request: self.request.clone(),
+            since: since.clone(),
+            _waker,
+        };
         // If the caller is gone, this drops `quiet`.
         outlet.send(space, Answer::Quiet(message), Some(quiet));
         tokio::select! {
             biased;
-            () = since.changed() => {}
+            changed = self.replica.while_present(since.changed()) => changed?,
             _dropped = woken => {}
             () = &mut rules_changed => {}
             () = self.context.stop.cancelled() => {}
         }
         self.check_running()
-    }
-
-    /// Waits until the caller accepts more. That may take any time, so no view may be held. `false`: the caller is gone.
-    async fn await_credit(&self) -> Result<bool, ApiError> {
-        while !self.outlet.has_credit() {
-            tokio::select! {
-                biased;
-                () = self.outlet.closed() => return Ok(false),
-                () = self.outlet.credited() => {}
-                () = runtime::sleep(RULES_CHECKED) => self.check_running()?,
-            }
-        }
-        Ok(true)
-    }
-
-    /// Waits for space for a message, and then checks that it may be sent.
-    async fn reserve(&self) -> Result<Space, ApiError> {
-        let space = self.outlet.reserve().await;
-        self.check_running().map(|()| space)
     }
 
     fn recent(&self) -> &TailCache {
@@ -366,24 +352,6 @@ impl Tail {
 
     fn header_due(&self, last_header: runtime::Instant) -> bool {
         last_header.elapsed() >= self.interval
-    }
-
-    /// Waits for space and memory for the next message, and reads its batches, unless the caller wants no records.
-    /// `None`: the source does not have them.
-    async fn step(
-        &self,
-        cursor: &mut Cursor,
-        source: Source<'_>,
-    ) -> Result<Option<(Vec<wire::StoredBatch>, Space)>, ApiError> {
-        let mut space = self.outlet.reserve().await;
-        if self.request.offsets_only {
-            cursor.next = cursor.next.max(cursor.end);
-        }
-        let stepped = cursor.step_within(&self.allowance, source).await?;
-        self.check_running()?;
-        let Some((batches, held)) = stepped else { return Ok(None) };
-        space.held = held;
-        Ok(Some((batches, space)))
     }
 
     fn check_running(&self) -> Result<(), ApiError> {
@@ -400,16 +368,16 @@ impl Tail {
         header_due: bool,
         last_header: runtime::Instant,
     ) -> Result<Then, ApiError> {
+        drop(view.state);
         let mut space = self.reserve().await?;
         let header = header(&self.context, self.group, &view.provenance, Some(log));
         let applied = view.provenance.applied;
-        drop(view);
         let batches = archived.step(&self.context, &self.credentials, log, cursor);
         let batches = batches.map_err(|error| error.decided_by(header.clone()))?;
         space.held = self.allowance.hold(size_of_batches(&batches));
         let header = header_due.then_some(header);
         let records = Records { batches, next: cursor.next, is_among_rows: false };
-        if !self.message(space, header, records, applied, log.incarnation).await? {
+        if !self.message(space, header, records, applied, log.incarnation)? {
             return Ok(Then::End);
         }
         if cursor.next < first_local(log, cursor.compacted) {
@@ -428,17 +396,15 @@ impl Tail {
     /// Sends the records of a view. `None`: all were sent.
     async fn send(
         &self,
-        view: &ConsistentView,
+        view: ConsistentView,
         log: &LogDescription,
         cursor: &mut Cursor,
         mut header_due: bool,
         last_header: runtime::Instant,
     ) -> Result<Option<Then>, ApiError> {
+        let mut origin = Origin::View(view.state);
         while header_due || !cursor.done() {
-            let source = Source::memory(&self.context, &self.replica, log);
-            let is_among_rows = cursor.is_among_rows(log.start_offset);
-            let stepped = self.step(cursor, source.with_state(&view.state, log)).await?;
-            let (batches, space) = stepped.expect(COMPLETE);
+            let (records, space) = self.step(cursor, log, &mut origin).await?.expect(COMPLETE);
             // Made after its records were read.
             let header = header_due.then(|| ReadHeader {
                 skips_compacted: self.skips_compacted.swap(false, Ordering::Relaxed),
@@ -446,12 +412,14 @@ impl Tail {
             });
             header_due = false;
             let at = view.provenance.applied;
-            let records = Records { batches, next: cursor.next, is_among_rows };
-            if !self.message(space, header, records, at, log.incarnation).await? {
+            if !self.message(space, header, records, at, log.incarnation)? {
                 return Ok(Some(Then::End));
             }
             // A reader that is far from the end still gets its headers in time.
-            if !cursor.done() && (self.header_due(last_header) || !self.outlet.has_credit()) {
+            let needs_view = self.header_due(last_header)
+                || !self.outlet.has_credit()
+                || matches!(origin, Origin::Dropped);
+            if !cursor.done() && needs_view {
                 return Ok(Some(Then::View { header_due: self.header_due(last_header) }));
             }
         }
@@ -504,15 +472,14 @@ impl Tail {
                 if !self.outlet.has_credit() {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
                 }
-                let source = Source::memory(&self.context, &self.replica, log);
-                let Some((batches, space)) = self.step(cursor, source).await? else {
+                let stepped = self.step(cursor, log, &mut Origin::Memory).await?;
+                let Some((records, space)) = stepped else {
                     return Ok(Then::View { header_due: self.header_due(last_header) });
                 };
                 // The position is the head's: a batch is here before the group's applied point
                 // moves.
                 let log = following.incarnation();
-                let records = Records { batches, next: cursor.next, is_among_rows: false };
-                if !self.message(space, None, records, head.at, log).await? {
+                if !self.message(space, None, records, head.at, log)? {
                     return Ok(Then::End);
                 }
             }
@@ -523,7 +490,7 @@ impl Tail {
     }
 
     /// Sends a message whose records are all applied at `at`. `false`: the caller is gone.
-    async fn message(
+    fn message(
         &self,
         space: Space,
         header: Option<ReadHeader>,
@@ -552,6 +519,6 @@ impl Tail {
                 message.filtered_to = is_among_rows.then_some(next.0);
             }
         }
-        Ok(self.outlet.send(space, Ok(message)).await)
+        Ok(self.outlet.send(space, Ok(message)))
     }
 }

@@ -54,7 +54,10 @@ pub(in crate::api::read) async fn read(
     let first = ReadResponse { header: Some(header.clone()), batches, ..ReadResponse::default() };
     let (sender, receiver) = answers::channel();
     runtime::spawn(async move {
-        if let Err(error) = read.run(first, log, &sender).await {
+        let ended = read.run(first, log, &sender).await;
+        // The caller may take any time to accept the error.
+        drop(read);
+        if let Err(error) = ended {
             // The caller may have gone.
             let _ = sender.send((Err(error.into_status()), Held::default())).await;
         }
@@ -86,7 +89,8 @@ impl Read {
         loop {
             let is_empty = message.header.is_none() && message.batches.is_empty();
             let held = allowance.hold(size_of_batches(&message.batches));
-            let is_gone = !is_empty && sender.send((Ok(message), held)).await.is_err();
+            let sent = sender.send((Ok(message), held));
+            let is_gone = !is_empty && self.replica.while_present(sent).await?.is_err();
             if is_gone || self.cursor.done() {
                 return Ok(());
             }
