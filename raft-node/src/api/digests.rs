@@ -16,7 +16,9 @@ use quorate_state_machine::{
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError};
+use super::{
+    access::Caller, admin::Admin, context::Deadline, errors::ApiError, kept_views::view_revoked,
+};
 use crate::{raft::state_machine::Report, runtime};
 
 /// Bytes of batches that are read for one message of `BatchDigests`.
@@ -96,7 +98,8 @@ impl Admin {
             Offset(request.from_offset).max(log.map_or(Offset(0), |log| log.start_offset));
         let end = Offset(request.to_offset);
         let (sender, receiver) = mpsc::channel(2);
-        let stop = self.context.stop.clone();
+        let (context, stop) = (self.context.clone(), self.context.stop.clone());
+        let replica = context.replicas.get(group.id)?;
         let state = std::sync::Arc::downgrade(group.state());
         runtime::spawn(async move {
             while next < end {
@@ -106,7 +109,7 @@ impl Admin {
                 }
                 // This RPC exists to find damage: it reports the computed and the stored checksums
                 // and leaves the comparison to the caller.
-                let to = Offset(end.0.min(next.0.saturating_add(CHUNK_RECORDS)));
+                let (from, to) = (next, Offset(end.0.min(next.0.saturating_add(CHUNK_RECORDS))));
                 let chunk = view.checksums(incarnation, next, to, CHUNK_BYTES);
                 let message = match chunk {
                     Ok(batches) if batches.is_empty() => break,
@@ -134,7 +137,17 @@ impl Admin {
                     Err(error) => Err(ApiError::from(error).into_status()),
                 };
                 let failed = message.is_err();
-                if sender.send(message).await.is_err() || failed {
+                let sent = tokio::select! {
+                    biased;
+                    sent = sender.send(message) => sent,
+                    why = view_revoked(&context, &replica, from) => {
+                        // The caller may take any time to accept the error.
+                        drop((view, replica));
+                        let _ = sender.send(Err(why.into_status())).await;
+                        return;
+                    }
+                };
+                if sent.is_err() || failed {
                     return;
                 }
             }

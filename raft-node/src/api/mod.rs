@@ -46,6 +46,7 @@ mod idle_claims;
 mod intake;
 pub mod join;
 mod kafka_gateways;
+mod kept_views;
 pub mod leadership;
 mod levels;
 pub mod links;

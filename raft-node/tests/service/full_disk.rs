@@ -9,7 +9,10 @@ use std::{
 
 use quorate_local::until;
 use quorate_proto::{
-    admin::v1::{RaiseLevelRequest, TriggerSnapshotRequest},
+    admin::v1::{
+        BatchDigestsRequest, RaiseLevelRequest, TriggerSnapshotRequest,
+        admin_service_client::AdminServiceClient,
+    },
     v1::{
         AppendPart, AppendRequest, CreateLogRequest, DeleteLogRequest, Effect, ErrorKind, Level,
         Record, TrimLogRequest,
@@ -17,6 +20,7 @@ use quorate_proto::{
 };
 use quorate_raft_node::{disk::volume, runtime};
 use quorate_state_machine::level::FormatLevel;
+use tonic::transport::Endpoint;
 
 use super::{
     alarms, all, append,
@@ -549,4 +553,28 @@ async fn a_stalled_stream_of_tails_does_not_keep_the_disk_full() {
     let mut stalled = stalled_readers::shared_tails(&cluster, 0).await.expect("a stream");
     stalled.message().await.expect("the tails have begun");
     trim_frees_the_disk(&cluster).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stalled_comparison_of_replicas_does_not_keep_the_disk_full() {
+    let Some((cluster, _disk)) = full_of_records().await else { return };
+    let first = cluster.logs(0).read(all("a", Level::Eventual)).await.expect("a read");
+    let header = first.into_inner().message().await.unwrap().unwrap().header.unwrap();
+    let request = BatchDigestsRequest {
+        incarnation: header.incarnation,
+        to_offset: RECORDS,
+        ..Default::default()
+    };
+    // Digests are small, so only a tiny window stalls them.
+    let endpoint = Endpoint::from_shared(cluster.url(0)).unwrap().initial_stream_window_size(16);
+    let mut admin = AdminServiceClient::new(endpoint.connect_lazy());
+    let mut stalled = admin.batch_digests(request).await.expect("a stream").into_inner();
+    trim_frees_the_disk(&cluster).await;
+    let end = loop {
+        match stalled.message().await {
+            Ok(Some(_)) => {}
+            end => break end,
+        }
+    };
+    refused(end, ErrorKind::Unavailable);
 }

@@ -1,8 +1,8 @@
 //! `Read`: the records that a log has now.
 
-use std::{pin::pin, sync::Arc, task::Poll, time::Duration};
+use std::{pin::pin, sync::Arc, task::Poll};
 
-use quorate_proto::v1::{CallRead, ErrorKind, ReadHeader, ReadRequest, ReadResponse};
+use quorate_proto::v1::{CallRead, ReadHeader, ReadRequest, ReadResponse};
 use quorate_state_machine::{
     outcome::LogDescription,
     store::ReadView,
@@ -25,14 +25,12 @@ use crate::{
         context::{Context, Deadline, LastCall},
         errors::ApiError,
         forward,
+        kept_views::{RENEW_VIEW, may_keep_view, view_revoked},
     },
     read::consistency::{ConsistentView, Provenance},
     replicas::Replica,
     runtime,
 };
-
-/// A view keeps the disk space of everything that its group deletes later, so a slow read replaces it this often.
-const RENEW_VIEW: Duration = Duration::from_secs(5);
 
 /// Serves a read. Fails before the stream starts if it can't be served as requested.
 pub(in crate::api) async fn read(
@@ -132,31 +130,6 @@ fn send(
         }
     });
     Ok((Box::pin(receiver), header))
-}
-
-/// Whether a slow read at `next` may go on keeping its view, and with it whatever was deleted since.
-fn may_keep_view(context: &Context, replica: &Replica, next: Offset) -> Result<(), ApiError> {
-    replica.check_present()?;
-    if context.disk.reserve.is_full() { Err(ended_for_space(next)) } else { Ok(()) }
-}
-
-/// Resolves when a read that waits for memory has to give up its view.
-async fn view_revoked(context: &Context, replica: &Replica, next: Offset) -> ApiError {
-    loop {
-        runtime::sleep(RENEW_VIEW).await;
-        if let Err(why) = may_keep_view(context, replica, next) {
-            return why;
-        }
-    }
-}
-
-/// It is retryable, because only a new read finds out whether the records were deleted, archived or moved.
-fn ended_for_space(next: Offset) -> ApiError {
-    let why = format!(
-        "this node's disk is full, so it has ended a slow read that kept deleted records there. \
-         Read again from offset {next}"
-    );
-    ApiError::of(ErrorKind::Unavailable, why)
 }
 
 /// A current view, if it still has the records of `log` from `next` on. Records never change, so a read can continue
