@@ -22,6 +22,7 @@ use crate::{
 };
 
 /// Where the records of the next message are read.
+#[expect(clippy::large_enum_variant, reason = "a tail has one at a time")]
 pub(super) enum Origin {
     /// The cache of recent entries, which may lack them.
     Memory,
