@@ -102,7 +102,8 @@ impl Brokers {
     /// its own list, until that gateway or the group returns.
     async fn stand_in_for(&self, dead: &Broker, service: &Service) {
         let mut is_left_out = false;
-        while !self.has_lease() {
+        // This gateway's own lease can outlast the failed eviction, so it doesn't show that the group serves.
+        while self.live().contains(dead) || (is_left_out && !self.has_lease()) {
             let is_back = connect((dead.host.as_str(), dead.port)).await.is_ok();
             let mut live = self.live().to_vec();
             if is_back {
