@@ -98,7 +98,8 @@ impl Admin {
             Offset(request.from_offset).max(log.map_or(Offset(0), |log| log.start_offset));
         let end = Offset(request.to_offset);
         let (sender, receiver) = mpsc::channel(2);
-        let (context, stop) = (self.context.clone(), self.context.stop.clone());
+        let context = self.context.clone();
+        let stop = context.stop.clone();
         let replica = context.replicas.get(group.id)?;
         let state = std::sync::Arc::downgrade(group.state());
         runtime::spawn(async move {
@@ -109,7 +110,8 @@ impl Admin {
                 }
                 // This RPC exists to find damage: it reports the computed and the stored checksums
                 // and leaves the comparison to the caller.
-                let (from, to) = (next, Offset(end.0.min(next.0.saturating_add(CHUNK_RECORDS))));
+                let from = next;
+                let to = Offset(end.0.min(from.0.saturating_add(CHUNK_RECORDS)));
                 let chunk = view.checksums(incarnation, next, to, CHUNK_BYTES);
                 let message = match chunk {
                     Ok(batches) if batches.is_empty() => break,

@@ -87,7 +87,8 @@ impl QuietTails {
     fn start_proof(&self, any: &Quiet) {
         let context = self.context.clone();
         let credentials = self.credentials.clone();
-        let (group, replica) = (any.group, any.replica.clone());
+        let group = any.group;
+        let replica = any.replica.clone();
         let request = any.request.clone();
         self.proofs.push(runtime::spawn(async move {
             runtime::next_beat(PROOF_INTERVAL).await;
