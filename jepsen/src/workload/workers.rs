@@ -217,7 +217,10 @@ impl Worker {
             if !self.step(claim, Span { from, to: next }, records).await {
                 return false;
             }
-            self.client.pause().await;
+            // Each retry takes a step, so at a low rate the pauses would outlast the time limit.
+            if !self.diligent {
+                self.client.pause().await;
+            }
         }
         false
     }

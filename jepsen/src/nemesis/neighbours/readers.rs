@@ -70,7 +70,8 @@ pub async fn stall(strike: &mut Strike<'_>, streams: usize) -> Result<Effect> {
         };
         let gateways = (0..CONSUMERS).flat_map(|_| &tenant.gateways);
         let fetches = join_all(gateways.map(|gateway| stall_consumers(tenant, gateway)));
-        // Dropping the readers closes their connections.
+        // Dropping the consumers closes their connections. Those of the tails stay open, because
+        // their requests never end.
         tokio::select! {
             () = tails => Ok(()),
             _ = fetches, if !tenant.gateways.is_empty() => unreachable!("the consumers never end"),
