@@ -61,7 +61,7 @@ func runBuilds(results *report.SideBySide) {
 	sdks, gateways := map[*build]contender{}, map[*build]contender{}
 	for _, b := range buildsInTurn(1) {
 		sdks[b] = contender{b.name, quorateSystem{b.client(), quorate.AckQuorum}, b.nodes()}
-		gateways[b] = contender{b.name, newGateway(b.gateways), b.servers()}
+		gateways[b] = contender{b.name, newKafka(b.gateways, false), b.servers()}
 	}
 	results.Baseline.WarmUpS = warm(0, gateways[baseline]).Seconds()
 	results.Quorate.WarmUpS = warm(0, gateways[current]).Seconds()

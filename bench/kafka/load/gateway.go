@@ -32,7 +32,7 @@ func runGateway(results *report.GatewayResults) {
 	nodes, javas := begin(&results.Results)
 	peak := func() float64 { return resident(current.gatewayProcesses(), "VmHWM").LargestMiB }
 	results.FreshMiB = peak()
-	front := newGateway(current.gateways)
+	front := newKafka(current.gateways, false)
 	contenders := []contender{
 		{report.Quorate, quorateSystem{current.client(), quorate.AckQuorum}, nodes},
 		{report.Gateway, front, current.servers()},

@@ -15,8 +15,6 @@ type kafkaSystem struct {
 	seeds   kgo.Opt
 	admin   *kadm.Client
 	configs map[string]*string
-	// How many replicas a partition must report as in sync.
-	inSync int
 }
 
 // One cluster serves both modes, so that one warm-up is enough: syncing is a setting of the topic.
@@ -26,14 +24,7 @@ func newKafka(brokers string, sync bool) kafkaSystem {
 	if sync {
 		configs["flush.messages"] = new("1")
 	}
-	return kafkaSystem{seeds, kadm.NewClient(must(kgo.NewClient(seeds, kgo.DisableClientMetrics()))), configs, 3}
-}
-
-// A gateway reports itself as the only replica. The nodes behind it always sync.
-func newGateway(address string) kafkaSystem {
-	s := newKafka(address, false)
-	s.inSync = 1
-	return s
+	return kafkaSystem{seeds, kadm.NewClient(must(kgo.NewClient(seeds, kgo.DisableClientMetrics()))), configs}
 }
 
 type kafkaWriter struct {
@@ -49,8 +40,9 @@ func (s kafkaSystem) create(log string) writer {
 		kgo.MaxBufferedRecords(1<<20),
 		kgo.MetadataMinAge(100*time.Millisecond), kgo.UnknownTopicRetries(-1)))
 	return kafkaWriter{client, func() {
-		if isr := must(kadm.NewClient(client).Metadata(ctx, log)).Topics[log].Partitions[0].ISR; len(isr) != s.inSync {
-			check(fmt.Errorf("%s has only the in-sync replicas %v", log, isr))
+		partition := must(kadm.NewClient(client).Metadata(ctx, log)).Topics[log].Partitions[0]
+		if len(partition.ISR) != len(partition.Replicas) {
+			check(fmt.Errorf("%s has only the in-sync replicas %v of %v", log, partition.ISR, partition.Replicas))
 		}
 	}}
 }
