@@ -80,11 +80,12 @@ pub enum NotInvited {
     Io(#[from] io::Error),
 }
 
+/// Held while files are changed. A node has several [`Invitations`] for its one directory.
+static CHANGING: Mutex<()> = Mutex::new(());
+
 #[derive(Debug)]
 pub struct Invitations {
     dir: PathBuf,
-    /// Held while files are changed.
-    changing: Mutex<()>,
 }
 
 fn read<T: DeserializeOwned>(path: &Path) -> io::Result<Option<T>> {
@@ -114,7 +115,7 @@ impl Invitations {
     /// The invitations of the node with this data directory.
     #[must_use]
     pub fn of(data_dir: &Path) -> Self {
-        Self { dir: data_dir.join(JOIN_TOKENS), changing: Mutex::default() }
+        Self { dir: data_dir.join(JOIN_TOKENS) }
     }
 
     fn file(&self, secret: &[u8]) -> PathBuf {
@@ -203,7 +204,7 @@ impl Invitations {
     /// # Errors
     /// The token is not accepted.
     pub fn use_once(&self, secret: &[u8], now_ms: u64) -> Result<(), NotInvited> {
-        let _changing = self.changing.lock();
+        let _changing = CHANGING.lock();
         let rest = self.invitation(secret)?.after(1, now_ms)?;
         Ok(write(&self.file(secret), &rest)?)
     }
@@ -237,7 +238,7 @@ impl Invitations {
         address: NodeAddress,
         id: NodeId,
     ) -> Result<Newcomer, NotInvited> {
-        let _changing = self.changing.lock();
+        let _changing = CHANGING.lock();
         let (invitation, mut all) = self.find((secret, now_ms), &address)?;
         if all.iter().any(|earlier| earlier.id == id) {
             return Err(io::Error::other("another node has just got the same id; try again").into());
@@ -249,6 +250,19 @@ impl Invitations {
         write(&self.dir.join(NEWCOMERS), &all)?;
         write(&self.file(secret), &invitation)?;
         Ok(newcomer)
+    }
+
+    /// Creates the list of newcomers if there are tokens, and it does not exist. Durable on return.
+    ///
+    /// # Errors
+    /// The file can't be written.
+    pub fn begin_list(&self) -> io::Result<()> {
+        let _changing = CHANGING.lock();
+        let list = self.dir.join(NEWCOMERS);
+        if !self.dir.is_dir() || list.exists() {
+            return Ok(());
+        }
+        write(&list, &Vec::<Newcomer>::new())
     }
 
     /// All nodes that have got an id here.
@@ -264,7 +278,7 @@ impl Invitations {
     /// # Errors
     /// The file can't be written.
     pub fn settle(&self, id: NodeId) -> io::Result<()> {
-        let _changing = self.changing.lock();
+        let _changing = CHANGING.lock();
         let mut all = self.newcomers()?;
         all.iter_mut().filter(|newcomer| newcomer.id == id).for_each(|n| n.settled = true);
         write(&self.dir.join(NEWCOMERS), &all)

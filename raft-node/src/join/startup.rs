@@ -4,6 +4,8 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    io,
+    path::Path,
     time::Duration,
 };
 
@@ -15,6 +17,7 @@ use super::{
     by_name::{Asked, ask},
     founder::{Answer, Waiting, creates},
     introduction::Introduction,
+    invitations::Invitations,
 };
 use crate::{
     backoff::Backoff,
@@ -198,4 +201,14 @@ fn first(config: &Config) -> Place {
         configured_id: None,
         rebuilt_by_itself_ms: None,
     }
+}
+
+/// Removes what would permit creating the cluster again. Durable on return.
+///
+/// # Errors
+/// The data directory can't be written.
+pub fn note_cluster_exists(data_dir: &Path) -> io::Result<()> {
+    // The list ends the permit of 0.7.0's `init`.
+    Invitations::of(data_dir).begin_list()?;
+    founding::use_up(data_dir)
 }

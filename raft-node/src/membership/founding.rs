@@ -27,12 +27,8 @@ pub fn permit(data_dir: &Path) -> io::Result<()> {
     durable::write(&data_dir.join(PERMIT), &[])
 }
 
-/// The cluster exists: removes what would permit creating it. Durable on return.
+/// Removes the permit. Durable on return.
 pub fn use_up(data_dir: &Path) -> io::Result<()> {
-    let tokens = data_dir.join(JOIN_TOKENS);
-    if tokens.is_dir() && !tokens.join(NEWCOMERS).exists() {
-        durable::replace(&tokens.join(NEWCOMERS), b"[]")?;
-    }
     match fs::remove_file(data_dir.join(PERMIT)) {
         Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.and_then(|()| durable::sync_dir(data_dir)),
@@ -106,8 +102,14 @@ pub fn check(config: &Config) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
+    use std::{sync::Barrier, thread, time::Duration};
+
     use super::*;
-    use crate::config::{self, Node, Sources};
+    use crate::{
+        config::{self, Node, Sources},
+        join::{invitations::Invitations, startup::note_cluster_exists},
+        member::NodeAddress,
+    };
 
     const OLD: &str =
         "# All settings, with their defaults: quorate-node --config FILE --print-config";
@@ -135,8 +137,28 @@ nodes = [{{ id = 1, peer = "127.0.0.1:7201", client = "127.0.0.1:7101" }}]
         let config = configure(dir.path(), Author::LINE);
         permit(&config.data_dir).unwrap();
         assert_eq!(check(&config), Ok(()));
-        use_up(&config.data_dir).unwrap();
+        note_cluster_exists(&config.data_dir).unwrap();
         assert!(check(&config).unwrap_err().contains("quorate-node rebuild"));
+    }
+
+    #[test]
+    fn a_node_can_join_while_the_permit_is_used_up() {
+        for _ in 0..50 {
+            let dir = tempfile::tempdir().unwrap();
+            let invitations = Invitations::of(dir.path());
+            let secret = invitations.invite(1, &[], Duration::from_secs(60), 0).unwrap();
+            let address = NodeAddress { peer: "b:1".to_owned(), client: "b:2".to_owned() };
+            let both = Barrier::new(2);
+            let newcomer = thread::scope(|scope| {
+                scope.spawn(|| {
+                    both.wait();
+                    note_cluster_exists(dir.path()).unwrap();
+                });
+                both.wait();
+                invitations.welcome((&secret, 0), address, 2).unwrap()
+            });
+            assert_eq!(invitations.newcomers().unwrap(), [newcomer]);
+        }
     }
 
     #[test]
@@ -146,7 +168,7 @@ nodes = [{{ id = 1, peer = "127.0.0.1:7201", client = "127.0.0.1:7101" }}]
         fs::write(dir.path().join("node").join(JOIN_TOKENS).join("00.json"), "{}").unwrap();
         let config = configure(dir.path(), OLD);
         assert_eq!(check(&config), Ok(()));
-        use_up(&config.data_dir).unwrap();
+        note_cluster_exists(&config.data_dir).unwrap();
         assert!(check(&config).is_err(), "only its tokens have survived");
     }
 

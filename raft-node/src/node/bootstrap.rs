@@ -15,10 +15,10 @@ use uuid::Uuid;
 use super::{Fatal, assembly::storage, groups::Groups};
 use crate::{
     config::Config,
+    join::startup,
     member::{Joined, Listed, NodeAddress, NodeId},
     membership::{
         bootstrap::{Answer, Step, step},
-        founding,
         identity::NodeIdentity,
     },
     observe::exit::ExitCode,
@@ -115,7 +115,7 @@ pub(super) async fn run(facts: Facts) -> Result<(), Fatal> {
         match step(me, &fresh, &configured, &answers) {
             Step::Done => {
                 let dir = facts.config.data_dir.clone();
-                runtime::blocking(move || founding::use_up(&dir))
+                runtime::blocking(move || startup::note_cluster_exists(&dir))
                     .await
                     .map_err(|why| storage("the data directory", why))?;
                 facts.set_waits_for(None);
