@@ -23,9 +23,6 @@ use crate::{
 /// A failed node's number among the brokers is this plus its own id.
 const NODES_FROM: u64 = 1_000_000;
 
-/// Replicas for which there are too few gateways get the numbers from this one on.
-const STAND_INS_FROM: i32 = 2_000_000;
-
 /// For asking a replica that needs no majority.
 const REPLICA_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -110,12 +107,14 @@ impl Survey {
         }
     }
 
-    /// The gateways that serve the log, followed by others until there are `least`.
+    /// The gateways that serve the log, followed by others until there are `least`. If there are too
+    /// few, they repeat: clients send requests to a partition's replicas, so each has to be a broker.
     fn gateways(&self, log: &str, least: usize) -> Vec<BrokerId> {
         let serving: Vec<i32> = self.zones.replicas(log).collect();
         let live = self.zones.live.iter().map(|broker| broker.id);
-        let others = live.filter(|id| !serving.contains(id)).chain(STAND_INS_FROM..);
-        serving.iter().copied().chain(others).take(least.max(serving.len())).map(BrokerId).collect()
+        let others = live.filter(|id| !serving.contains(id));
+        let all = serving.iter().copied().chain(others);
+        all.cycle().take(least.max(serving.len())).map(BrokerId).collect()
     }
 
     pub(super) fn replicas(&self, topic: &Summary, index: i32) -> Replicas {

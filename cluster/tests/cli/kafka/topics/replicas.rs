@@ -1,5 +1,7 @@
 //! The replication factor and `min.insync.replicas` read back as declared, as far as the cluster has them.
 
+use std::collections::BTreeSet;
+
 use kafka_protocol::{
     ResponseError::InvalidReplicationFactor,
     messages::{
@@ -62,4 +64,23 @@ fn tools_read_back_the_declared_replicas_but_never_more_than_exist() {
             .iter()
             .any(|one| (one.replica_nodes.len(), one.isr_nodes.len()) == (3, 2))
     });
+}
+
+/// franz-go asks each replica for a partition's size, and fails at one that is not a broker.
+#[test]
+fn the_replicas_of_a_healthy_partition_are_brokers_even_if_gateways_are_few() {
+    let cluster = Cluster::of(3);
+    let gateways = [Gateway::start(&cluster, &[]), Gateway::start(&cluster, &[])];
+    cluster.wait("both brokers", |_| gateways[0].brokers().len() == 2);
+    let admin = &mut Admin(gateways[0].connect());
+    assert_eq!(admin.create("orders", 4, &[]), Ok(()));
+    cluster.wait("three replicas", |_| replicas(admin, "orders") == (3, 3));
+
+    let metadata = admin.0.call(12, &lookup("orders", false));
+    let brokers = BTreeSet::from_iter(metadata.brokers.iter().map(|broker| broker.node_id));
+    assert_eq!(metadata.topics[0].partitions.len(), 4);
+    for partition in &metadata.topics[0].partitions {
+        assert_eq!(BTreeSet::from_iter(partition.replica_nodes.iter().copied()), brokers);
+        assert_eq!(partition.replica_nodes[0], partition.leader_id);
+    }
 }
