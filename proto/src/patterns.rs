@@ -39,7 +39,7 @@ pub fn matches(pattern: &str, log: &str) -> bool {
     pattern.strip_suffix('*').map_or(pattern == log, |prefix| log.starts_with(prefix))
 }
 
-/// Like [`matches`], also for a schedule whose target matches.
+/// Like [`matches()`], also for a schedule whose target matches.
 #[must_use]
 pub fn includes(pattern: &str, log: &LogInfo) -> bool {
     matches(pattern, &log.name) || log.schedule_target().is_some_and(|it| matches(pattern, it))
