@@ -15,7 +15,7 @@ use tonic::{Request, Status};
 
 use super::{
     access::{by, change, closed, principal},
-    cluster::{Cluster, TIMEOUT},
+    cluster::{Cluster, TIMEOUT, detail},
     part, refused,
 };
 
@@ -121,10 +121,17 @@ async fn a_new_key_works_at_once_and_stored_keys_outlast_the_provider() {
     who(&cluster, node, &new).await.expect("the node fetches the key");
     assert!(who(&cluster, node, &old).await.is_err(), "its key is withdrawn");
 
-    // Strangers get a final refusal after one fetch, and can't cause many.
+    // Strangers get a final refusal, and can't cause many fetches. If a fetch begins just as the key is missed, the
+    // refusal waits for the next one.
     let fetches = issuer.fetches();
     let foreign = || Key::new(Algorithm::Es256).sign(&issuer.claims("ann", HOUR));
-    refused(who(&cluster, leader, &foreign()).await, ErrorKind::NotAuthenticated);
+    let stranger = foreign();
+    let final_answer = async || match who(&cluster, leader, &stranger).await {
+        Err(status) if detail(&status).kind() == ErrorKind::Unavailable => Err(status),
+        answer => Ok(answer),
+    };
+    let answer = until(TIMEOUT, final_answer).await.expect("the node has sought the key");
+    refused(answer, ErrorKind::NotAuthenticated);
     for _ in 0..5 {
         let mut request = with(&foreign(), WhoAmIRequest {});
         request.set_timeout(Duration::from_millis(200));
