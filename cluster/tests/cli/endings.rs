@@ -10,12 +10,6 @@ use serde_json::Value;
 
 use crate::cluster::{Cluster, Guard, program, text};
 
-fn signal(child: &Guard, signal: i32) {
-    let pid = i32::try_from(child.0.id()).expect("a pid");
-    // SAFETY: kill has no effect on memory; the child is not waited for yet.
-    assert_eq!(unsafe { libc::kill(pid, signal) }, 0);
-}
-
 /// Waits for it to exit; returns the exit code and stderr.
 fn end(mut child: Guard) -> (Option<i32>, String) {
     let status = child.0.wait().unwrap();
@@ -37,7 +31,7 @@ fn interrupted() {
         let args = ["append", log, file, "--rate", "1000", "--batch-records", "20"];
         let client = Guard(cluster.command(&args).spawn().unwrap());
         cluster.wait("progress", |c| c.next_offset(log) > 20);
-        signal(&client, number);
+        client.interrupt(number);
         let (code, message) = end(client);
         assert_eq!(code, Some(130), "{message}");
         // How many records were acknowledged at that moment varies.
@@ -51,7 +45,7 @@ fn interrupted() {
     let mut tail = Guard(tail.spawn().unwrap());
     let mut line = [0; 5];
     tail.0.stdout.as_mut().unwrap().read_exact(&mut line).unwrap();
-    signal(&tail, libc::SIGINT);
+    tail.interrupt(libc::SIGINT);
     assert_eq!(end(tail), (Some(130), String::new()));
 }
 

@@ -57,12 +57,6 @@ fn records_of_this_run_are_reported_as_new() {
     assert_eq!(cluster.ok(&["read", "l"]), "one\ntwo\n");
 }
 
-fn interrupt(child: &Child) {
-    let pid = i32::try_from(child.id()).expect("a process id");
-    // SAFETY: a signal to a child that was not waited for.
-    assert_eq!(unsafe { libc::kill(pid, libc::SIGINT) }, 0);
-}
-
 /// Also if its last answers arrive after Ctrl-C.
 #[test]
 fn an_interrupted_append_counts_what_is_in_the_log() {
@@ -77,7 +71,7 @@ fn an_interrupted_append_counts_what_is_in_the_log() {
         proxy.hold_answers();
         say(&mut client.0, "two\n");
         cluster.wait("the second line", |c| c.next_offset("l") == 2);
-        interrupt(&client.0);
+        client.interrupt(libc::SIGINT);
         if late {
             proxy.release_answers();
         }

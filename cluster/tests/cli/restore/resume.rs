@@ -54,8 +54,7 @@ fn an_interrupted_restore_is_read_only_and_continues_at_the_same_point() {
     let mut interrupted = Guard(cluster.command(&words(&restore)).spawn().unwrap());
     let mut plan = BufReader::new(interrupted.0.stdout.take().unwrap()).lines();
     assert!(plan.any(|line| line.unwrap().contains("continues at")));
-    // SAFETY: only sends a signal, to a child that has not been waited for.
-    assert_eq!(unsafe { libc::kill(interrupted.0.id() as i32, libc::SIGINT) }, 0);
+    interrupted.interrupt(libc::SIGINT);
     let mut message = String::new();
     interrupted.0.stderr.take().unwrap().read_to_string(&mut message).unwrap();
     assert!(message.contains("run the same command again"), "{message}");
