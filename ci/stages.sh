@@ -22,20 +22,35 @@ LANES=(faults 'go python typescript conformance kafka manual' simulation)
 # Skips that a bare machine can't avoid: Debian has no package of these programs.
 DECLARED_SKIPS=(actionlint cargo-deny)
 
-# Filters for the Rust tests that run in the long tier. Each test takes half a minute or more.
+# Filters for the Rust tests that run in the long tier. Each test takes 20 s or more on two busy cores.
+# Slow tests of crashes, power loss and released data stay in the short tier.
 LONG_TESTS=(
   commands::a_comparison
   credentials::year::
+  groups::tests::consumer_histories::no_partition_has_two_owners
   join::what_is_refused_says_what_to_do
   jwts::many::
   kafka::churn::
+  kafka::tools::partitions_look_as_healthy
   kill_points::death_at_every_step
   large::a_million_operations
+  missing_group::first_group::nodes_stay_healthy_without_group_0
+  missing_group::kafka_defaults::a_group_whose_leader_has_survived
+  missing_group::mirror::a_promotion_leaves_out
+  missing_group::mirror::a_runner_starts_although
+  missing_group::mirror::the_other_groups_of_a_copy
   missing_group::restore::a_decided_commit_waits
+  missing_group::restore::a_mirror_copies_again
+  missing_group::restore::a_topic_without_a_survivor
+  missing_group::restore::the_old_majority_serves_nothing
   placement::plan::tests::a_hundred_nodes
+  placement::plan::tests::plans_end_whatever_happens
   placement_status::the_checks_follow_a_group
+  restore::placed::survivors_with_different_groups
   sdk::copies::cuts_add_up
   service::damage::large::
+  service::full_disk::a_deletion_reaches_a_follower
+  service::heavy_requests::no_repeated_field
   service::identity::a_backup_of_a_node_that_ran
   service::large_records::memory::
   service::large_records::slow_line::
@@ -44,8 +59,14 @@ LONG_TESTS=(
   service::rebuild::a_node_is_not_rebuilt_while
   service::segments::snapshots_carry_only
   service::splits::a_split_ends_whichever_step
+  service::unfit_leaders::a_large_entry_on_a_slow_line
+  service::unfit_leaders::an_unexplained_stall
+  service::unfit_leaders::callers_that_use_up
+  service::unfit_leaders::clients_wait_for_a_slow_line
   service::zones::leaderships_go_to_the_preferred_zone
   sites::placed::both_sites_scale_out
+  suite::nodes_are_hosts
+  suite::swarm::draw::tests::possible_plans_cover
 )
 # This test writes gigabytes, which can stall a slow disk for the tests next to it.
 DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
