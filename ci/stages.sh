@@ -22,8 +22,8 @@ LANES=(faults 'go python typescript conformance kafka manual' simulation)
 # Skips that a bare machine can't avoid: Debian has no package of these programs.
 DECLARED_SKIPS=(actionlint cargo-deny)
 
-# Filters for the Rust tests that run in the long tier. Each test takes 20 s or more on two busy cores.
-# Slow tests of crashes, power loss and released data stay in the short tier.
+# Filters for the Rust tests that run in the long tier. Candidates take about 20 s on two busy cores, or more.
+# Keep the tests of power loss, of kill -9 and of released data in the short tier, although they are as slow.
 LONG_TESTS=(
   commands::a_comparison
   credentials::year::

@@ -1,6 +1,6 @@
 //! `quorate consume` with a command, as a service: sharing work, lost claims, outages, signals and timeouts.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use crate::cluster::{Cluster, Guard, text};
 
@@ -38,10 +38,6 @@ fn wait_for_lines(cluster: &Cluster, file: &str, count: usize) {
 
 fn wait_until_said(cluster: &Cluster, words: &str) {
     cluster.wait(words, |c| lines(c, "said").iter().any(|line| line.contains(words)));
-}
-
-fn terminate(worker: &Guard) {
-    assert!(Command::new("kill").arg(worker.0.id().to_string()).status().unwrap().success());
 }
 
 fn is_running(pid: &str) -> bool {
@@ -129,7 +125,7 @@ fn after_sigterm_the_running_command_finishes_and_no_other_starts() {
     let cluster = with_jobs(3);
     let mut worker = worker(&cluster, "--grace 5m", HELD);
     wait_for_lines(&cluster, "began", 1);
-    terminate(&worker);
+    worker.interrupt(libc::SIGTERM);
     wait_until_said(&cluster, "stopping");
     fs::write(cluster.path("go"), "").unwrap();
     assert_eq!(worker.0.wait().unwrap().code(), Some(130));
@@ -144,7 +140,7 @@ fn after_the_grace_period_the_whole_process_group_ends_and_the_attempt_does_not_
     let deaf_child = r#"sh -c 'trap "" TERM; echo $$ >child; exec sleep 300' & wait"#;
     let mut first = worker(&cluster, "--shared --grace 100ms", deaf_child);
     wait_for_lines(&cluster, "child", 1);
-    terminate(&first);
+    first.interrupt(libc::SIGTERM);
     assert_eq!(first.0.wait().unwrap().code(), Some(130));
     cluster.wait("the child is gone", |c| !is_running(&lines(c, "child")[0]));
     assert_eq!(cursor(&cluster)["claims"], serde_json::json!([]));
