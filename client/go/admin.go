@@ -33,7 +33,8 @@ func (c *Client) Connection(address string) (grpc.ClientConnInterface, error) {
 	return nodeConnection{c, to}, nil
 }
 
-// Looks up the gRPC channel for each call, because the client replaces channels that have failed.
+// Looks up the gRPC channel for each call, because the client replaces channels that have failed. Any method may be
+// a read, so none counts as a write for [connections.reach].
 type nodeConnection struct {
 	client *Client
 	to     endpoint
@@ -42,7 +43,7 @@ type nodeConnection struct {
 func (n nodeConnection) Invoke(ctx context.Context, method string, request, reply any, options ...grpc.CallOption) error {
 	ctx, cancel := n.client.limited(ctx)
 	defer cancel()
-	node, shown, err := n.client.siteOf(n.to).connections.reach(ctx, n.to)
+	node, shown, err := n.client.siteOf(n.to).connections.reach(ctx, n.to, false)
 	if err != nil {
 		return err
 	}
@@ -52,7 +53,7 @@ func (n nodeConnection) Invoke(ctx context.Context, method string, request, repl
 func (n nodeConnection) NewStream(
 	ctx context.Context, description *grpc.StreamDesc, method string, options ...grpc.CallOption,
 ) (grpc.ClientStream, error) {
-	node, shown, err := n.client.siteOf(n.to).connections.reach(ctx, n.to)
+	node, shown, err := n.client.siteOf(n.to).connections.reach(ctx, n.to, false)
 	if err != nil {
 		return nil, err
 	}

@@ -266,9 +266,6 @@ func (c *Client) appendStep(
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
-	if err := c.requireTables(ctx, parts); err != nil {
-		return nil, err
-	}
 	request.Ack = ack.toWire()
 	copies := 0
 	call := writeCall(parts[0].Log, repeatable)

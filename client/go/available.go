@@ -19,8 +19,7 @@ type AvailableLogs struct {
 }
 
 // AvailableLogs is like [Client.Logs], but leaves out the groups that stay unavailable for half of the call's timeout,
-// and names them. A log that is not listed may exist in one of those groups. It fails if no group is available, or if
-// one is unavailable and the nodes run a release before 0.9.0.
+// and names them. A log that is not listed may exist in one of those groups. It fails if no group is available.
 func (c *Client) AvailableLogs(ctx context.Context, prefix string, consistency Consistency) (AvailableLogs, error) {
 	listed, lacksFirstSite, err := c.availableLogs(ctx, prefix, consistency)
 	if err != nil {
@@ -48,7 +47,7 @@ func (c *Client) availableLogs(
 		}
 		lacksFirstSite = lacksFirstSite || pageLacksFirstSite
 		all.Logs = append(all.Logs, answer.Logs...)
-		// A node of an earlier release doesn't repeat what the earlier pages lacked.
+		// The site that reported a missing group may not be among those that answer a later page.
 		missing := slices.Concat(all.MissingGroups, answer.MissingGroups)
 		slices.Sort(missing)
 		all.MissingGroups = slices.Compact(missing)

@@ -4,8 +4,6 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-
-	pb "quorate/internal/quoratev1"
 )
 
 // Bookmark is a point in one log that is valid at every site, whereas a [Position] is valid in one cluster. Every
@@ -53,23 +51,4 @@ func (t *Tailer) Bookmark() Bookmark {
 		bookmark.NextOffset = max(bookmark.NextOffset, *t.progress.next)
 	}
 	return bookmark
-}
-
-// Refuses or marks an answer that lacks the bookmark. Nodes of releases before 0.8.0 ignore it.
-func (c Consistency) checkBookmark(header *pb.ReadHeader, from endpoint) *Error {
-	wanted, at := c.Bookmark, Bookmark{header.GetIncarnation(), header.GetNextOffset()}
-	if wanted.IsZero() || header == nil || at.Incarnation == wanted.Incarnation && at.NextOffset >= wanted.NextOffset {
-		return nil
-	}
-	if c.OnUnmet == OnUnmetServe {
-		header.PositionUnmet = true
-		return nil
-	}
-	// A cluster with such a node has no mirrors, so its incarnations rise.
-	kind := ErrTooStale
-	if at.Incarnation > wanted.Incarnation {
-		kind = ErrLogRecreated
-	}
-	const format = "node %d has the log up to %v, which does not include the bookmark %v"
-	return newError(kind, format, header.ServedBy, at, wanted).at(from)
 }

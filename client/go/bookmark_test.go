@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"time"
 
 	"quorate"
 )
@@ -21,36 +20,18 @@ func TestTheTextOfABookmarkComesBack(t *testing.T) {
 	}
 }
 
-// The fake nodes ignore bookmarks, as nodes of earlier releases do.
-func TestNoAnswerLacksItsBookmark(t *testing.T) {
+func TestTheBookmarkOfATailAdvancesWithItsRecords(t *testing.T) {
 	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
-		cluster.fill(1, 1)
+		cluster.fill(2, 1)
 		client, ctx := cluster.client(), t.Context()
 		_, header, err := client.DescribeLog(ctx, "l", quorate.Consistency{})
 		check(t, err)
-		ahead := header.Bookmark()
-		ahead.NextOffset++
-		required := quorate.Consistency{Level: quorate.Eventual, Bookmark: ahead, OnUnmet: quorate.OnUnmetFail}
-		_, _, describeErr := client.DescribeLog(ctx, "l", required)
-		_, readErr := client.Read(ctx, "l", quorate.ReadOptions{Consistency: required})
-		_, tailErr := client.Tail(ctx, "l", quorate.TailOptions{Consistency: required})
-		for _, err := range []error{describeErr, readErr, tailErr} {
-			if !errors.Is(err, quorate.ErrTooStale) {
-				t.Errorf("%v instead of TOO_STALE", err)
-			}
-		}
-		required.OnUnmet = quorate.OnUnmetServe
-		if _, header, err = client.DescribeLog(ctx, "l", required); err != nil || !header.PositionUnmet {
-			t.Errorf("not marked: %+v, %v", header, err)
-		}
-
-		time.AfterFunc(time.Second, func() { cluster.fill(1, 1) })
-		required.OnUnmet = quorate.OnUnmetWait
+		required := quorate.Consistency{Level: quorate.Eventual, Bookmark: header.Bookmark()}
 		tailer, err := client.Tail(ctx, "l", quorate.TailOptions{Consistency: required})
 		check(t, err)
 		defer tailer.Close()
-		if tailer.Bookmark() != ahead {
-			t.Errorf("the tail began at %v, before %v", tailer.Bookmark(), ahead)
+		if tailer.Bookmark() != required.Bookmark {
+			t.Errorf("the tail began at %v, before %v", tailer.Bookmark(), required.Bookmark)
 		}
 		appended, err := client.Append(ctx, "l", quorate.Record{Value: []byte("2")})
 		check(t, err)

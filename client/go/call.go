@@ -58,7 +58,7 @@ func unary[T any](
 	c *Client, write bool, invoke func(context.Context, pb.LogServiceClient) (T, error),
 ) func(context.Context, endpoint) (T, *Error) {
 	return func(ctx context.Context, to endpoint) (T, *Error) {
-		node, shown, err := c.siteOf(to).connections.reach(ctx, to)
+		node, shown, err := c.siteOf(to).connections.reach(ctx, to, write)
 		if err != nil {
 			var none T
 			return none, err

@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # Tests the Go client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with three real
-# nodes. With --lint, it only lints the client, and with --cross, it only compiles it for another system.
+# nodes. With --without-nodes, it runs only the tests that need no node. With --lint, it only lints the client, and with
+# --cross, it only compiles it for another system.
 set -euo pipefail
 if [[ -n ${QUORATE_BIN_DIR:-} ]]; then QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd); fi
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -31,7 +32,12 @@ if [[ ${1:-} == --lint ]]; then
 fi
 
 title 'go test'
-[[ -n ${QUORATE_BIN_DIR:-} ]] || skipped go-nodes 'QUORATE_BIN_DIR is not set'
+if [[ ${1:-} == --without-nodes ]]; then
+  # Every test with nodes gets them from newRealCluster, which leaves it out without this variable.
+  unset QUORATE_BIN_DIR
+elif [[ -z ${QUORATE_BIN_DIR:-} ]]; then
+  skipped go-nodes 'QUORATE_BIN_DIR is not set'
+fi
 apt_install protoc:protobuf-compiler ||
   skipped protoc 'without it (Debian: protobuf-compiler), outdated generated code is not noticed'
 go test -race -count=1 ./...

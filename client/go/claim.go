@@ -14,8 +14,6 @@ type claim struct {
 	// Of the log. Numbers of claims begin again in a log that is created again.
 	incarnation uint64
 	ordered     bool
-	// As in [claimAnswer].
-	takesUntried bool
 	// From 0 to 1. Each different delay costs a request, so the records of a claim share their jitter.
 	jitter float64
 	// What is neither acknowledged nor given back, in order.

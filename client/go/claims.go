@@ -82,8 +82,6 @@ type claimAnswer struct {
 	Claimed
 	// The worker gets nothing although there are new records, because the shared cursor is at one of its limits.
 	isFull bool
-	// The cluster can take records back without counting a delivery.
-	takesUntried bool
 }
 
 // What the client's own workers add to a claim.
@@ -121,9 +119,7 @@ func (c *Client) claim(
 		return claimAnswer{}, err
 	}
 	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
-	if terms.ofTopic {
-		c.warnOfCompacted(log, answer.SkipsCompacted, "format level 15; finish the upgrade to 0.10.0")
-	} else {
+	if !terms.ofTopic {
 		c.warnOfPartitions(log, answer.Partitions, "Client.ConsumeTopic")
 		c.warnOfCompacted(log, answer.SkipsCompacted, "Client.ConsumeTopic")
 	}
@@ -144,7 +140,7 @@ func (c *Client) claim(
 	if missed := answer.Missed; missed != nil {
 		claimed.Missed = &Missed{Offsets{missed.FromOffset, missed.ToOffset}, missed.Records}
 	}
-	return claimAnswer{claimed, answer.Full, answer.TakesUntried}, nil
+	return claimAnswer{claimed, answer.Full}, nil
 }
 
 // Acknowledgement says what a worker has done with its records.

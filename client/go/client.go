@@ -133,8 +133,6 @@ type core struct {
 	ending map[chan struct{}]struct{}
 	// Number of open append streams.
 	appendStreams atomic.Int64
-	// The cluster has had a table, so its nodes check conditions on keys ([Client.requireTables]).
-	hasTables atomic.Bool
 	// The keys are the warnings that were given.
 	warned sync.Map
 	// All producers that are open.

@@ -48,6 +48,7 @@ type connection struct {
 	channel *grpc.ClientConn
 	stub    pb.LogServiceClient
 	line    *line
+	level   levelCheck
 	// Why it could not be made. Also closes it.
 	failure func() string
 }
@@ -70,12 +71,16 @@ func newConnections(security *security, options Options) *connections {
 
 // The connection to a node, and the credentials for a call. Waits for the connection, so that a failure to connect
 // can be told from a failure of the call: only the first proves that the request has not arrived.
-func (c *connections) reach(ctx context.Context, to endpoint) (*connection, shown, *Error) {
+//
+// A node that is being salvaged, or has lost its majority, may refuse the check of its level and still serve reads. So
+// only a write fails with that refusal, and any other call gets its own answer.
+func (c *connections) reach(ctx context.Context, to endpoint, write bool) (*connection, shown, *Error) {
 	shown, err := c.security.show(to)
 	if err == nil {
 		var node *connection
 		if node, err = c.connect(ctx, to); err == nil {
-			if shown.mark, err = c.guard.admit(ctx, to); err == nil {
+			shown.mark = c.guard.markFor(to)
+			if err = node.checkLevel(ctx, to, shown); err == nil || err.fromNode && !write {
 				return node, shown, nil
 			}
 		}
@@ -119,7 +124,7 @@ func (c *connections) to(to endpoint) (*connection, *Error) {
 		return known, nil
 	}
 	line := &line{TransportCredentials: c.security.credentials(to)}
-	packer := &packer{disabled: c.disablePacking}
+	packer := packer{disabled: c.disablePacking}
 	observer := markObserver{c.guard, to}
 	channel, err := grpc.NewClient("passthrough:///"+to.hostPort,
 		grpc.WithTransportCredentials(line),
@@ -148,7 +153,7 @@ func (c *connections) to(to endpoint) (*connection, *Error) {
 		_, err := stub.DescribeLog(ctx, &pb.DescribeLogRequest{})
 		return plainly(fromStatus(err, false, to).Message) + c.security.problem(to)
 	})
-	made := &connection{channel, stub, line, failure}
+	made := &connection{channel: channel, stub: stub, line: line, failure: failure}
 	c.open[to] = made
 	return made, nil
 }

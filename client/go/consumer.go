@@ -118,8 +118,8 @@ type idleProducer struct {
 //	}
 //
 // It returns when the cursor exists; the first records may come later. The context is for the start only. It fails with
-// [ErrInvalid] if the cursor has the other mode, and with [ErrUnsupported] while a node of the cluster runs an older
-// release. If [ConsumeOptions.DeadLetterLog] can't accept records, it fails before it creates or claims anything.
+// [ErrInvalid] if the cursor has the other mode. If [ConsumeOptions.DeadLetterLog] can't accept records, it fails
+// before it creates or claims anything.
 func (c *Client) Consume(ctx context.Context, log, cursor string, options ConsumeOptions) (*Consumer, error) {
 	return c.ConsumeWith(ctx, log, cursor, options, JobOptions{})
 }

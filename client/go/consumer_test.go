@@ -55,7 +55,7 @@ func expectNext(t testing.TB, consumer *quorate.Consumer, expected string) *quor
 func checkConsumers(t *testing.T, client *quorate.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Second)
 	defer cancel()
-	prepareCursors(ctx, t, client, "{w}/ordered", "{w}/shared", "{w}/out", "{w}/dead")
+	createLogs(ctx, t, client, "{w}/ordered", "{w}/shared", "{w}/out", "{w}/dead")
 	for _, log := range []string{"{w}/ordered", "{w}/shared"} {
 		for _, batch := range [][]string{{"0", "1", "2"}, {"3", "4"}} {
 			_, err := client.AppendWith(ctx, log, records(batch...), quorate.AppendOptions{})
@@ -108,7 +108,7 @@ func checkConsumers(t *testing.T, client *quorate.Client) {
 	check(t, second.Close(ctx))
 
 	// The state of an append is not replaced by an earlier one that was still to be sent.
-	prepareCursors(ctx, t, client, "{w}/states", "{w}/results")
+	createLogs(ctx, t, client, "{w}/states", "{w}/results")
 	_, err = client.Append(ctx, "{w}/states", records("0", "1")...)
 	check(t, err)
 	stateful := consume(t, client, "{w}/states", quorate.ConsumeOptions{})

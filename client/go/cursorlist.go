@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"strings"
 
 	pb "quorate/internal/quoratev1"
 )
@@ -58,9 +57,6 @@ func (c *Client) listCursors(ctx context.Context, query CursorQuery) ([]ListedCu
 	var all []ListedCursor
 	for _, site := range sites {
 		cursors, err := c.listCursorsAt(ctx, site, query)
-		if err != nil && err.Kind == ErrUnsupported {
-			return c.listCursorsByLog(ctx, query)
-		}
 		if err != nil {
 			return nil, err
 		}
@@ -101,30 +97,4 @@ func (c *Client) listCursorsAt(ctx context.Context, site int, query CursorQuery)
 			return all, nil
 		}
 	}
-}
-
-// The same result from nodes before release 0.10.0, with one call for each log.
-func (c *Client) listCursorsByLog(ctx context.Context, query CursorQuery) ([]ListedCursor, *Error) {
-	logs, err := c.allLogs(ctx, query.prefix(), query.Consistency)
-	if err != nil {
-		return nil, err
-	}
-	logs = slices.DeleteFunc(logs, func(log *pb.LogInfo) bool {
-		owner, _ := partitionOf(log)
-		return query.Topic != "" && log.Name != query.Topic && owner != query.Topic
-	})
-	byLog := make([][]ListedCursor, len(logs))
-	err = forPartitions(0, len(logs), func(at int) *Error {
-		for cursor, failure := range c.AsLogs().Cursors(ctx, logs[at].Name, query.Consistency) {
-			if err := asError(failure); err != nil && err.Kind != ErrLogNotFound && err.Kind != ErrNotAllowed {
-				return err
-			}
-			isNamed := query.Cursor == "" || query.Cursor == cursor.Name
-			if failure == nil && isNamed && strings.HasPrefix(cursor.Name, query.CursorPrefix) {
-				byLog[at] = append(byLog[at], ListedCursor{CursorInfo: cursor, Log: logs[at].Name})
-			}
-		}
-		return nil
-	})
-	return slices.Concat(byLog...), err
 }

@@ -174,19 +174,16 @@ type CursorJobs struct {
 	_ struct{}
 }
 
-// DescribeJobs returns how many of a cursor's records are in each state. It fails like [Client.DescribeCursor], and with
-// [ErrUnsupported] if the node runs a release before 0.10.0.
+// DescribeJobs returns how many of a cursor's records are in each state. It fails like [Client.DescribeCursor].
 func (c *Client) DescribeJobs(ctx context.Context, log, cursor string, consistency Consistency) (CursorJobs, error) {
 	found, err := c.describeCursor(ctx, log, cursor, consistency)
 	if err != nil {
 		return CursorJobs{}, err
 	}
 	jobs := found.Jobs
-	if jobs == nil {
-		return CursorJobs{}, newError(ErrUnsupported, "the node does not count jobs; upgrade it to 0.10.0")
-	}
 	return CursorJobs{
-		Ready: jobs.Ready, Running: jobs.Running, Delayed: jobs.Delayed, Dead: found.DeadLetters, Full: jobs.Full,
+		Ready: jobs.GetReady(), Running: jobs.GetRunning(), Delayed: jobs.GetDelayed(), Dead: found.DeadLetters,
+		Full: jobs.GetFull(),
 	}, nil
 }
 

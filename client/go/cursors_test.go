@@ -2,7 +2,6 @@ package quorate_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"testing"
@@ -11,23 +10,12 @@ import (
 	"quorate"
 )
 
-// Creates logs, and waits until the cluster knows cursors: one that has just started does not.
-func prepareCursors(ctx context.Context, t testing.TB, client *quorate.Client, logs ...string) {
+func createLogs(ctx context.Context, t testing.TB, client *quorate.Client, logs ...string) {
 	t.Helper()
 	for _, log := range logs {
 		_, err := client.CreateLog(ctx, log, quorate.CreateOptions{})
 		check(t, err)
 	}
-	for {
-		_, err := client.SetCursor(ctx, logs[0], "first", quorate.CursorOptions{})
-		if !errors.Is(err, quorate.ErrUnsupported) {
-			check(t, err)
-			break
-		}
-		time.Sleep(50 * time.Millisecond)
-	}
-	_, err := client.DeleteCursor(ctx, logs[0], "first", quorate.ChangeOptions{})
-	check(t, err)
 }
 
 // What the single calls about cursors do.
@@ -35,7 +23,7 @@ func checkCursors(t *testing.T, client *quorate.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	const in, out = "{c}/in", "{c}/out"
-	prepareCursors(ctx, t, client, in, out)
+	createLogs(ctx, t, client, in, out)
 	_, err := client.Append(ctx, in, records("0", "1", "2", "3", "4", "5")...)
 	check(t, err)
 

@@ -130,16 +130,7 @@ func (d *Delivery) move(ctx context.Context, attempts int, message string) (*Dea
 	// Drops the rest of a character that the cut has split.
 	message = strings.ToValidUTF8(message[:min(len(message), maxDeadLetterErrorBytes)], "")
 	letter := DeadLetter{Offset: record.Offset, Log: c.options.DeadLetterLog, Attempts: attempts, Error: message}
-	labeled := letter.label(record.Record, c.log, c.cursor, func(*Record) bool { return true })
-	err := d.moveAs(ctx, labeled)
-	// A node may run an earlier release, whose limits the added headers exceed.
-	for _, isAllowed := range []func(*Record) bool{(*Record).isSmall, (*Record).isSmallWithSmallHeaders} {
-		isRefused := err != nil && err.Effect == EffectNone && (err.Kind == ErrInvalid || err.Kind == ErrUnsupported)
-		if isRefused && !isAllowed(&labeled) && isAllowed(&record.Record) {
-			labeled = letter.label(record.Record, c.log, c.cursor, isAllowed)
-			err = d.moveAs(ctx, labeled)
-		}
-	}
+	err := d.moveAs(ctx, letter.label(record.Record, c.log, c.cursor))
 	// ErrAlreadyAcknowledged means that an earlier call has moved it, and ended before the answer came.
 	if err != nil && err.Kind != ErrAlreadyAcknowledged {
 		named := *err
@@ -192,13 +183,7 @@ func (d *Delivery) moveInSteps(ctx context.Context, part AppendPart) *Error {
 	}
 	step.Done = []Offsets{d.offsets()}
 	step.DeadLetterLog = part.Log
-	err := acknowledge()
-	if err != nil && err.Kind == ErrInvalid {
-		// Release 0.8.0 counts dead letters only together with their append.
-		step.DeadLetterLog = ""
-		err = acknowledge()
-	}
-	if err != nil {
+	if err := acknowledge(); err != nil {
 		// The letter is in its log, but the record may be delivered again.
 		return err.withEffect(EffectUnknown)
 	}
@@ -207,7 +192,7 @@ func (d *Delivery) moveInSteps(ctx context.Context, part AppendPart) *Error {
 }
 
 // Adds headers with the record's origin, as far as they fit.
-func (l DeadLetter) label(record Record, log, cursor string, isAllowed func(*Record) bool) Record {
+func (l DeadLetter) label(record Record, log, cursor string) Record {
 	origin := []Header{
 		{"dead-letter-log", []byte(log)},
 		{"dead-letter-offset", strconv.AppendUint(nil, l.Offset, 10)},
@@ -226,7 +211,7 @@ func (l DeadLetter) label(record Record, log, cursor string, isAllowed func(*Rec
 	own := record.Headers
 	for _, added := range [][]Header{origin, origin[:len(origin)-1]} {
 		record.Headers = slices.Concat(own, added)
-		if isAllowed(&record) && record.check() == nil {
+		if record.check() == nil {
 			return record
 		}
 	}

@@ -18,7 +18,7 @@ func checkDeadLetters(t *testing.T, client *quorate.Client) {
 	for _, shared := range []bool{false, true} {
 		log := fmt.Sprint("{d}/", shared)
 		options := quorate.ConsumeOptions{Shared: shared, DeadLetterLog: log + "-dead", MaxDeliveries: 2}
-		prepareCursors(ctx, t, client, log, options.DeadLetterLog)
+		createLogs(ctx, t, client, log, options.DeadLetterLog)
 		_, err := client.Append(ctx, log, records("good", "bad", "last")...)
 		check(t, err)
 		for range 3 {
@@ -92,7 +92,7 @@ func checkFailedRecords(t *testing.T, client *quorate.Client) {
 	for _, shared := range []bool{false, true} {
 		log := fmt.Sprint("{f}/", shared)
 		dead := log + "-dead"
-		prepareCursors(ctx, t, client, log, dead)
+		createLogs(ctx, t, client, log, dead)
 		bad := quorate.Record{Key: []byte("k"), Deleted: true, Headers: quorate.TextHeaders(map[string]string{
 			"trace": "7", "dead-letter-offset": "99",
 		})}
@@ -137,7 +137,7 @@ func checkFailedRecords(t *testing.T, client *quorate.Client) {
 // Every record of a shared claim that has used up its attempts is moved, not only the first.
 func checkExhaustedRecords(t *testing.T, client *quorate.Client) {
 	ctx := t.Context()
-	prepareCursors(ctx, t, client, "{e}/jobs", "{e}/dead")
+	createLogs(ctx, t, client, "{e}/jobs", "{e}/dead")
 	_, err := client.Append(ctx, "{e}/jobs", records("0", "1", "2", "3")...)
 	check(t, err)
 	var reported []quorate.DeadLetter
@@ -158,7 +158,7 @@ func checkExhaustedRecords(t *testing.T, client *quorate.Client) {
 func checkDeadLetterLogs(t *testing.T, client *quorate.Client) {
 	ctx := t.Context()
 	const log = "{u}/jobs"
-	prepareCursors(ctx, t, client, log, "{u}/fenced", "{u}/usable")
+	createLogs(ctx, t, client, log, "{u}/fenced", "{u}/usable")
 	_, err := client.Fence(ctx, "{u}/fenced", quorate.FenceOptions{})
 	check(t, err)
 	for name, retention := range map[string]quorate.Retention{
@@ -221,13 +221,12 @@ func TestDeadLetterGetsTheHeadersThatFit(t *testing.T) {
 		"binary error":  {quorate.Text("a"), "a\xffb", origin + " dead-letter-error=a\uFFFDb"},
 		"large value":   {quorate.Record{Value: make([]byte, quorate.MaxRecordBytes-90)}, "failed", origin},
 		"largest value": {quorate.Record{Value: make([]byte, quorate.MaxRecordBytes)}, "failed", ""},
-		"1 MiB value":   {quorate.Record{Value: make([]byte, quorate.MaxSmallRecordBytes-90)}, "failed", origin},
-		"many headers":  {quorate.Record{Headers: headers(60)}, "failed", strings.Repeat("h= ", 60) + origin},
-		"more headers":  {quorate.Record{Headers: headers(61)}, "failed", strings.Repeat("h= ", 60) + "h="},
+		"many headers": {
+			quorate.Record{Headers: headers(100)}, "failed", strings.Repeat("h= ", 100) + origin + " dead-letter-error=failed",
+		},
 	} {
 		withCluster(t, func(t *testing.T, cluster *fakeCluster) {
 			cluster.state.create("dead")
-			cluster.state.hasOldLimits = len(test.record.Value) <= quorate.MaxSmallRecordBytes
 			client := cluster.client()
 			_, err := client.Append(t.Context(), "l", test.record)
 			check(t, err)

@@ -42,12 +42,3 @@ func (l TableLimits) checkTTL() error {
 	}
 	return nil
 }
-
-// Nodes before 0.9.0 ignore the default, and apply the rest of the request.
-func (l TableLimits) confirmTTL(log LogInfo) error {
-	if l.DefaultTTL == 0 || l.DefaultTTL == NeverExpire || log.Table != nil && log.Table.Limits.DefaultTTL > 0 {
-		return nil
-	}
-	const format = "table %q has its other settings, but its rows don't expire; upgrade all nodes, and set its limits again"
-	return newError(ErrUnsupported, format, log.Name).withEffect(EffectApplied)
-}

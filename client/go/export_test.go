@@ -5,6 +5,12 @@ import (
 	"time"
 )
 
+// RequiredLevel is the lowest format level that the client accepts.
+const RequiredLevel = requiredLevel
+
+// Unpack returns the plain batch.
+var Unpack = unpack
+
 // Meaning shows tests what the client knows about a kind.
 func Meaning(kind Kind) (name string, retryable bool, effect Effect) {
 	known := meanings[kind]

@@ -19,6 +19,7 @@ import (
 
 	"quorate"
 	pb "quorate/internal/quoratev1"
+	"quorate/quorateadminv1"
 )
 
 // Three nodes that share one state, and a script of their faults. Run everything within [synctest.Test]: time passes
@@ -91,7 +92,7 @@ type fakeCluster struct {
 	// Messages of reads and tails, and the script of their faults.
 	messages int
 	onRead   func(message int) readFault
-	// RPCs of each node.
+	// RPCs of each node, without the checks of its level while it is up.
 	calls [3]int
 	// Appends that arrive later, and when.
 	late map[int][]*pb.AppendPart
@@ -122,11 +123,17 @@ type fakeCluster struct {
 	// The log of group 2, and the nodes that can't reach that group.
 	remoteLog string
 	cutOff    [3]bool
+	// What WhoAmI reports or fails with, how long it takes, and how often it was called.
+	formatLevel  uint32
+	levelRefusal error
+	levelDelay   time.Duration
+	levelChecks  int
 }
 
 // A cluster whose first node leads, and which has a log "l".
 func newCluster() *fakeCluster {
 	cluster := &fakeCluster{changed: make(chan struct{}), late: map[int][]*pb.AppendPart{}}
+	cluster.formatLevel = quorate.RequiredLevel
 	cluster.state = fakeState{logs: map[string]*fakeLog{}, term: 1}
 	cluster.state.create("l")
 	return cluster
@@ -153,7 +160,9 @@ func (c *fakeCluster) serve(at int, listener net.Listener, options ...grpc.Serve
 	server := grpc.NewServer(append(options, grpc.MaxRecvMsgSize(16<<20),
 		// As real nodes, which don't mind.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second}))...)
-	pb.RegisterLogServiceServer(server, &fakeNode{cluster: c, at: at})
+	node := &fakeNode{cluster: c, at: at}
+	pb.RegisterLogServiceServer(server, node)
+	quorateadminv1.RegisterAdminServiceServer(server, node)
 	c.servers[at] = server
 	// It returns when the server is stopped.
 	go func() { _ = server.Serve(listener) }()

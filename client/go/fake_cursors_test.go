@@ -2,8 +2,10 @@ package quorate_test
 
 import (
 	"context"
+	"encoding/json"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	pb "quorate/internal/quoratev1"
@@ -68,6 +70,17 @@ func (c *fakeCursor) moveTo(log *fakeLog, place *pb.CursorPlace) {
 	c.claims, c.handed = map[uint64]*fakeClaim{}, map[uint64]*fakeHanded{}
 }
 
+// Claims a lock for one lease of a holder that has neither a claim nor released it.
+func (c *fakeCursor) replaceDroppedClaim(now time.Time) {
+	var stored struct {
+		LeaseMs time.Duration `json:"lease_ms"`
+	}
+	if len(c.claims) == 0 && json.Unmarshal(c.state, &stored) == nil && stored.LeaseMs > 0 {
+		c.lastClaim++
+		c.claims[c.lastClaim] = &fakeClaim{worker: "a lost holder", expires: now.Add(stored.LeaseMs * time.Millisecond)}
+	}
+}
+
 func (s *fakeState) claim(request *pb.ClaimRequest) (*pb.ClaimResponse, *pb.ErrorDetail) {
 	s.index++
 	log, cursor, refused := s.cursor(request.Log, request.Cursor)
@@ -90,13 +103,16 @@ func (s *fakeState) claim(request *pb.ClaimRequest) (*pb.ClaimResponse, *pb.Erro
 	}
 	answer := &pb.ClaimResponse{
 		State: cursor.state, Missed: cursor.missed, Incarnation: log.incarnation, Position: s.position(),
-		Stamp: s.stamp(log), TakesUntried: !s.isOld,
+		Stamp: s.stamp(log),
 	}
 	if s.isFull {
 		answer.Full, answer.NextOffset = true, log.next
 		return answer, nil
 	}
 	now, lease := time.Now(), time.Duration(request.LeaseMs)*time.Millisecond
+	if strings.HasPrefix(request.Log, "_locks/") {
+		cursor.replaceDroppedClaim(now)
+	}
 	number := uint64(0)
 	for known, claim := range cursor.claims {
 		if claim.attempt == string(request.Attempt) {
@@ -216,7 +232,7 @@ func (s *fakeState) acknowledge(request *pb.Acknowledgement, strict bool) (uint6
 	if refused != nil {
 		return 0, refused
 	}
-	untried := request.Untried && !s.isOld
+	untried := request.Untried
 	done := func(offset uint64) bool {
 		return offset < cursor.position || cursor.handed[offset] != nil && cursor.handed[offset].done
 	}
@@ -314,16 +330,6 @@ func (s *fakeState) appendStep(request *pb.AppendMultiRequest) ([]*pb.AppendedPa
 		if s.logs[part.Log] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_LOG_NOT_FOUND)
 		}
-		exceedsOldLimits := func(record *pb.Record) bool {
-			size := len(record.Value)
-			for _, header := range record.Headers {
-				size += len(header.Key) + len(header.Value)
-			}
-			return len(record.Headers) > 64 || size > 1<<20
-		}
-		if s.hasOldLimits && slices.ContainsFunc(decodeBatch(part.Batch).Records, exceedsOldLimits) {
-			return nil, refusal(pb.ErrorKind_ERROR_KIND_INVALID)
-		}
 		producer := part.GetConditions().GetProducer()
 		if producer.GetSequence() > 0 && s.logs[part.Log].producers[string(producer.Id)] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_PRODUCER_UNKNOWN)
@@ -383,9 +389,8 @@ func (s *fakeState) describe(log *fakeLog, name string) *pb.CursorInfo {
 			jobs.Delayed++
 		}
 	}
-	if jobs.Ready = info.BehindRecords - jobs.Running - jobs.Delayed; !s.isOld {
-		info.Jobs = jobs
-	}
+	jobs.Ready = info.BehindRecords - jobs.Running - jobs.Delayed
+	info.Jobs = jobs
 	for _, number := range slices.Sorted(maps.Keys(cursor.claims)) {
 		claim := cursor.claims[number]
 		info.Claims = append(info.Claims, &pb.CursorClaim{

@@ -1,6 +1,7 @@
 package quorate_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -16,11 +17,13 @@ import (
 
 	"quorate"
 	pb "quorate/internal/quoratev1"
+	"quorate/quorateadminv1"
 )
 
 // One scripted node: a LogService on the state of its cluster.
 type fakeNode struct {
 	pb.UnimplementedLogServiceServer
+	quorateadminv1.UnimplementedAdminServiceServer
 	cluster *fakeCluster
 	at      int
 }
@@ -40,30 +43,71 @@ func plainPart(log string, records ...quorate.Record) *pb.AppendPart {
 	return &pb.AppendPart{Log: log, Batch: bytes, BatchCrc32C: &crc}
 }
 
-// Begins every call: the lock is held when it returns without an error.
+// Begins every call of the LogService: the lock is held when it returns without an error.
 func (n *fakeNode) begin(ctx context.Context, leader bool) error {
 	c := n.cluster
 	c.mu.Lock()
 	c.calls[n.at]++
-	var err error
-	sent, _ := metadata.FromIncomingContext(ctx)
-	switch authorization := sent.Get("authorization"); {
-	case c.down[n.at]:
-		err = status.Error(codes.Unavailable, "scripted: this node is down")
-	case c.token != "" && (len(authorization) != 1 || authorization[0] != "Bearer "+c.token):
-		detail := refusal(pb.ErrorKind_ERROR_KIND_NOT_AUTHENTICATED)
-		if c.outdatedRules {
-			detail = refusal(pb.ErrorKind_ERROR_KIND_UNAVAILABLE)
-			detail.Message = "the token is not known"
-		}
-		err = statusOf(detail)
-	case leader && c.leader != n.at:
+	err := n.admit(ctx)
+	if err == nil && leader && c.leader != n.at {
 		err = statusOf(c.notLeader(pb.Effect_EFFECT_NONE))
 	}
 	if err != nil {
 		c.mu.Unlock()
 	}
 	return err
+}
+
+// Why the node serves no call of this caller. With the lock held.
+func (n *fakeNode) admit(ctx context.Context) error {
+	c := n.cluster
+	sent, _ := metadata.FromIncomingContext(ctx)
+	switch authorization := sent.Get("authorization"); {
+	case c.down[n.at]:
+		return status.Error(codes.Unavailable, "scripted: this node is down")
+	case c.token != "" && (len(authorization) != 1 || authorization[0] != "Bearer "+c.token):
+		detail := refusal(pb.ErrorKind_ERROR_KIND_NOT_AUTHENTICATED)
+		if c.outdatedRules {
+			detail = refusal(pb.ErrorKind_ERROR_KIND_UNAVAILABLE)
+			detail.Message = "the token is not known"
+		}
+		return statusOf(detail)
+	}
+	return nil
+}
+
+func (n *fakeNode) WhoAmI(ctx context.Context, _ *quorateadminv1.WhoAmIRequest) (*quorateadminv1.WhoAmIResponse, error) {
+	c := n.cluster
+	c.mu.Lock()
+	c.levelChecks++
+	if c.down[n.at] {
+		// The call that needed this check goes no further.
+		c.calls[n.at]++
+	}
+	answer := &quorateadminv1.WhoAmIResponse{FormatLevel: c.formatLevel}
+	err := cmp.Or(n.admit(ctx), c.levelRefusal)
+	delay := c.levelDelay
+	c.mu.Unlock()
+	select {
+	case <-time.After(delay):
+		return answer, err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// Replaces packed batches with plain ones.
+func unpackParts(parts ...*pb.AppendPart) {
+	for _, part := range parts {
+		if part.Packed == nil {
+			continue
+		}
+		plain, err := quorate.Unpack(part.Packed)
+		if err != nil {
+			panic(err)
+		}
+		part.Batch, part.Packed = plain, nil
+	}
 }
 
 // How a write ends: with an answer, a refusal, or a status. All are nil: there is no answer.
@@ -148,6 +192,7 @@ func (n *fakeNode) Append(ctx context.Context, request *pb.AppendRequest) (*pb.A
 	if err := n.begin(ctx, false); err != nil {
 		return nil, err
 	}
+	unpackParts(request.Part)
 	n.cluster.lastAck = request.Ack
 	result := n.judge(request.Part)
 	n.cluster.unlock()
@@ -184,6 +229,7 @@ func (n *fakeNode) AppendStream(stream pb.LogService_AppendStreamServer) error {
 			if err != nil {
 				return
 			}
+			unpackParts(request.Append.Part)
 			c.mu.Lock()
 			unanswered++
 			c.mostUnanswered = max(c.mostUnanswered, unanswered)
@@ -241,6 +287,7 @@ func (n *fakeNode) AppendMulti(ctx context.Context, request *pb.AppendMultiReque
 	}
 	defer n.cluster.unlock()
 	n.cluster.lastAck = request.Ack
+	unpackParts(request.Parts...)
 	answer := &pb.AppendMultiResponse{}
 	result := n.carryOut(nil, func() outcome {
 		parts, refused := n.cluster.state.appendStep(request)

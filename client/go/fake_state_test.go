@@ -90,10 +90,6 @@ type fakeState struct {
 	incarnations uint64
 	// Repetitions that were recognised.
 	duplicates int
-	// The nodes are those of 0.9.0: they neither take untried records nor count jobs.
-	isOld bool
-	// The nodes are those of 0.8.0, which refuse a record with many headers, or of more than 1 MiB.
-	hasOldLimits bool
 	// Shared cursors hand out nothing.
 	isFull bool
 }

@@ -59,7 +59,7 @@ func (c *Client) openReadStream(to endpoint, request streamRequest) *readStream 
 
 // Passes on all messages. Returns why the stream has ended, or nil if all is sent.
 func (s *readStream) receive(ctx context.Context, c *Client, to endpoint, request streamRequest) *Error {
-	node, shown, err := c.siteOf(to).connections.reach(ctx, to)
+	node, shown, err := c.siteOf(to).connections.reach(ctx, to, false)
 	if err != nil {
 		return err
 	}
@@ -115,7 +115,7 @@ func (c *Client) openFeed(
 	}
 	began, at, err := perform(ctx, c, readCall(log, requested),
 		func(ctx context.Context, to endpoint) (begun, *Error) {
-			stream, first, err := c.begin(ctx, to, requested, request)
+			stream, first, err := c.begin(ctx, to, request)
 			return begun{stream, first}, err
 		})
 	if err != nil {
@@ -133,9 +133,7 @@ func (c *Client) openFeed(
 	}, began.first, nil
 }
 
-func (c *Client) begin(
-	ctx context.Context, to endpoint, requested Consistency, request streamRequest,
-) (*readStream, *pb.ReadResponse, *Error) {
+func (c *Client) begin(ctx context.Context, to endpoint, request streamRequest) (*readStream, *pb.ReadResponse, *Error) {
 	stream := c.openReadStream(to, request)
 	var err *Error
 	select {
@@ -148,9 +146,7 @@ func (c *Client) begin(
 		case first.response.Header == nil:
 			err = incomplete("header", to).withEffect(EffectNone)
 		default:
-			if err = requested.checkBookmark(first.response.Header, to); err == nil {
-				return stream, first.response, nil
-			}
+			return stream, first.response, nil
 		}
 	case <-ctx.Done():
 		err = newError(ErrDeadline, "no answer in time").at(to)
@@ -274,7 +270,7 @@ func (f *feed) reopen(ctx context.Context, request streamRequest) (*pb.ReadRespo
 	}
 	ctx, cancel := f.client.limitAttempt(ctx, f.endpoint, min(f.client.timeout, f.idle))
 	defer cancel()
-	stream, first, err := f.client.begin(ctx, f.endpoint, f.requested, request)
+	stream, first, err := f.client.begin(ctx, f.endpoint, request)
 	if err != nil {
 		return nil, err
 	}

@@ -58,7 +58,7 @@ func (h *handout) overdue(limit time.Duration) Offsets {
 func (k *keeper) handOut(delivery *Delivery) {
 	claim, span := delivery.claim, delivery.offsets()
 	k.untriedFrom(claim, span.To)
-	if k.jobs.Timeout == 0 && !claim.returnsUnbegun() {
+	if k.jobs.Timeout == 0 && claim.ordered {
 		return
 	}
 	now := time.Now()
@@ -146,7 +146,7 @@ func (k *keeper) pin(d *Delivery) (unpin func(), _ *Error) {
 	defer k.mu.Unlock()
 	if slices.ContainsFunc(acknowledged, func(span Offsets) bool { return overlaps(d.claim.takenBack, span) }) {
 		// The program drops all its results after this error, so nothing else would settle the other records.
-		k.takeBack(d.claim, givenBack{Offsets: all, untried: d.claim.takesUntried})
+		k.takeBack(d.claim, givenBack{Offsets: all, untried: true})
 		k.isOneByOne = k.isOneByOne && len(d.Records) == 1
 		return nil, newError(ErrClaimLost, "nothing was appended: some of these records took too long, "+
 			"so all are delivered again")

@@ -63,15 +63,10 @@ func (d *Delivery) Reject(ctx context.Context, offset uint64, cause error) (*Dea
 
 // Postpone is [Delivery.GiveBack] for jobs that can't run yet: this delivery does not count as an attempt.
 //
-// It fails with [ErrInvalid] if the delay is above [MaxDelay], and with [ErrUnsupported] if the cluster is below format
-// level 15. The worker still has the records then.
+// It fails with [ErrInvalid] if the delay is above [MaxDelay]. The worker still has the records then.
 func (d *Delivery) Postpone(delay time.Duration) error {
 	if err := checkDelay(delay); err != nil {
 		return err
-	}
-	if !d.claim.takesUntried {
-		return newError(ErrUnsupported, "postponing needs format level 15; nothing was changed. "+
-			"Finish the upgrade to 0.10.0, or give the records back")
 	}
 	if len(d.Records) > 0 {
 		d.consumer.keeper.giveBack(d.claim, givenBack{Offsets: d.offsets(), delay: delay, untried: true})

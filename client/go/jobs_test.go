@@ -82,7 +82,7 @@ func TestRetriedRecordsWaitLongerEachTime(t *testing.T) {
 func checkJobs(t *testing.T, client *quorate.Client) {
 	ctx := t.Context()
 	const log, dead = "{j}/jobs", "{j}/dead"
-	prepareCursors(ctx, t, client, log, dead)
+	createLogs(ctx, t, client, log, dead)
 	_, err := client.Append(ctx, log, records(numbered(5)...)...)
 	check(t, err)
 	_, err = client.Append(ctx, log, quorate.Text("5"))
@@ -121,19 +121,6 @@ func checkJobs(t *testing.T, client *quorate.Client) {
 	check(t, delivery.Part(4, 5).Postpone(0))
 	expectNext(t, ordered, "4 x1").Done()
 	check(t, ordered.Close(ctx))
-}
-
-func TestOlderNodesCanNeitherPostponeNorCountJobs(t *testing.T) {
-	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
-		cluster.state.isOld = true
-		cluster.fill(1, 1)
-		client := cluster.client()
-		delivery, _ := next(t, consume(t, client, "l", quorate.ConsumeOptions{}))
-		expectFailure(t, delivery.Postpone(0), quorate.ErrUnsupported, quorate.EffectNone)
-		check(t, delivery.Err())
-		_, err := client.DescribeJobs(t.Context(), "l", "work", quorate.Consistency{})
-		expectFailure(t, err, quorate.ErrUnsupported, quorate.EffectNone)
-	})
 }
 
 func TestFullCursorIsReportedOnceUntilItHasNewRecords(t *testing.T) {

@@ -50,10 +50,7 @@ func newKeeper(client *Client, log, cursor string, lease time.Duration, jobs Job
 
 // Remembers a new claim.
 func (k *keeper) begin(claimed claimAnswer) *claim {
-	claim := &claim{
-		number: claimed.Claim, incarnation: claimed.Incarnation, takesUntried: claimed.takesUntried,
-		jitter: rand.Float64(), renewed: time.Now(),
-	}
+	claim := &claim{number: claimed.Claim, incarnation: claimed.Incarnation, jitter: rand.Float64(), renewed: time.Now()}
 	for _, handed := range claimed.Handed {
 		span := Offsets{handed.From, handed.To}
 		if span.To == 0 {

@@ -35,7 +35,7 @@ const (
 	// ErrProducerUnknown: the log does not know the producer, and the sequence is above 0. Either the producer
 	// is new, or the log has forgotten it.
 	ErrProducerUnknown
-	// ErrTooManyProducers: the log remembers as many producers as it can. Only while nodes run release 0.1.0.
+	// ErrTooManyProducers: the log remembers as many producers as it can.
 	ErrTooManyProducers
 	// ErrTrimmed: the offset was trimmed. [Error.StartOffset] is the first one that can be read.
 	ErrTrimmed
@@ -62,7 +62,7 @@ const (
 	ErrShuttingDown
 	// ErrCorrupt: a node or this client found damaged data and did not return it.
 	ErrCorrupt
-	// ErrUnsupported: the node does not support this, perhaps because it runs an older release.
+	// ErrUnsupported: the node does not support this, or the cluster's upgrade is not finished.
 	ErrUnsupported
 	// ErrInternal: an internal error of a node or of this client.
 	ErrInternal

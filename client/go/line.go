@@ -22,6 +22,8 @@ type line struct {
 	credentials.TransportCredentials
 	// When a slow transfer last advanced, in either direction. Pings and prompt answers don't count.
 	advanced atomic.Pointer[time.Time]
+	// How often the channel has connected.
+	handshakes atomic.Uint64
 }
 
 func (l *line) ClientHandshake(
@@ -31,6 +33,7 @@ func (l *line) ClientHandshake(
 	if err != nil {
 		return nil, nil, err
 	}
+	l.handshakes.Add(1)
 	return &meteredConn{Conn: conn, line: l}, info, nil
 }
 

@@ -58,6 +58,8 @@ func throttle(from, to net.Conn, reports <-chan struct{}, passed func()) {
 func (c *fakeCluster) slowClient() *quorate.Client {
 	options := c.options()
 	options.Timeout = 25 * time.Second
+	// Otherwise the large values would shrink to almost nothing.
+	options.DisablePacking = true
 	options.DialContext = func(ctx context.Context, address string) (net.Conn, error) {
 		node, err := c.options().DialContext(ctx, address)
 		if err != nil {

@@ -57,7 +57,7 @@ func expectLoss(t *testing.T, lock *quorate.Lock, kind quorate.Kind) {
 func checkLocks(t *testing.T, client *quorate.Client) {
 	ctx := t.Context()
 	const name, log = "{k}", "_locks/{k}"
-	prepareCursors(ctx, t, client, "{k}/out")
+	createLogs(ctx, t, client, "{k}/out")
 	_, err := client.Lock(ctx, name, quorate.LockOptions{Lease: 25 * time.Hour})
 	expectFailure(t, err, quorate.ErrInvalid, quorate.EffectNone)
 
@@ -96,7 +96,6 @@ func checkLocks(t *testing.T, client *quorate.Client) {
 }
 
 func checkLockCommand(t *testing.T, cluster *realCluster, client *quorate.Client) {
-	prepareCursors(t.Context(), t, client, "before-the-command")
 	words := []string{
 		"--profile", "/dev/null", "--endpoints", strings.Join(cluster.endpoints, ","),
 		"lock", "command", "--wait", "0", "--", "sh", "-c", "echo $QUORATE_LOCK_TOKEN",

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"math"
 	"time"
 )
@@ -15,7 +14,7 @@ import (
 const (
 	lockPrefix = "_locks/"
 	lockCursor = "lock"
-	// The pause between two attempts. From format level 15 on, an attempt on a taken lock is only a read.
+	// The pause between two attempts. An attempt on a taken lock is only a read.
 	lockPause = 250 * time.Millisecond
 	// How long a call that has failed tries to free the lock that it may have taken.
 	cleanUpLockTimeout = time.Second
@@ -135,11 +134,15 @@ func (r *lockRequest) acquire(ctx context.Context, wait time.Duration) (*Lock, L
 
 // Returns neither a lock nor an error if the lock is taken.
 func (r *lockRequest) attempt(ctx context.Context) (*Lock, LockHolder, error) {
-	if err := r.prepare(ctx); err != nil {
-		return nil, LockHolder{}, err
+	failure := r.claim(ctx)
+	if failure != nil && failure.Kind == ErrLogNotFound {
+		if _, err := r.client.CreateLog(ctx, r.log, CreateOptions{IfAbsent: true}); err != nil {
+			return nil, LockHolder{}, err
+		}
+		failure = r.claim(ctx)
 	}
-	if err := r.claim(ctx); err != nil {
-		return nil, LockHolder{}, err
+	if failure != nil {
+		return nil, LockHolder{}, failure
 	}
 	if r.claimed.Claim == 0 {
 		return nil, LockHolder{Name: r.claimed.Holder, Token: parseLockState(r.claimed.State).Token}, nil
@@ -149,28 +152,6 @@ func (r *lockRequest) attempt(ctx context.Context) (*Lock, LockHolder, error) {
 		return nil, LockHolder{}, nil
 	}
 	return lock, LockHolder{}, err
-}
-
-// Creates the log if it is missing. If a restore, a failover or a move of the cursor has dropped a claim, its holder may
-// still be working. Then this claims the lock for one of that holder's leases.
-//
-// Only groups below format level 15 need that claim; later ones make it themselves, and refuse this one. A lock's
-// permissions don't allow asking for the level.
-func (r *lockRequest) prepare(ctx context.Context) error {
-	cursor, err := r.client.DescribeCursor(ctx, r.log, lockCursor, Consistency{Level: Linearizable})
-	dropped := parseLockState(cursor.State)
-	switch {
-	case errors.Is(err, ErrLogNotFound):
-		_, err = r.client.CreateLog(ctx, r.log, CreateOptions{IfAbsent: true})
-	case errors.Is(err, ErrCursorNotFound):
-		return nil
-	case err == nil && len(cursor.Claims) == 0 && dropped.LeaseMs > 0:
-		_, err = r.client.Claim(ctx, r.log, lockCursor, ClaimOptions{
-			Worker: fmt.Sprintf("the holder of token %d", dropped.Token),
-			Lease:  min(milliseconds(dropped.LeaseMs), MaxDelay),
-		})
-	}
-	return err
 }
 
 func (r *lockRequest) claim(ctx context.Context) *Error {

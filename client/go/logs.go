@@ -202,14 +202,7 @@ func (c *Client) describe(
 	ask := unary(c, false, func(ctx context.Context, stub pb.LogServiceClient) (*pb.DescribeLogResponse, error) {
 		return stub.DescribeLog(ctx, request)
 	})
-	answer, at, err := perform(ctx, c, readCall(name, consistency),
-		func(ctx context.Context, to endpoint) (*pb.DescribeLogResponse, *Error) {
-			answer, err := ask(ctx, to)
-			if err != nil {
-				return nil, err
-			}
-			return answer, consistency.checkBookmark(answer.Header, to)
-		})
+	answer, at, err := perform(ctx, c, readCall(name, consistency), ask)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -139,7 +139,7 @@ func TestOpeningClosingAndContextsEndDuringAnOutage(t *testing.T) {
 
 func checkOutage(t *testing.T, cluster *realCluster) {
 	client := cluster.client()
-	prepareCursors(t.Context(), t, client, "outage")
+	createLogs(t.Context(), t, client, "outage")
 	// The outage is reported after two seconds, so it outlasts this timeout.
 	impatient, err := quorate.New(quorate.Options{Endpoints: cluster.endpoints, Timeout: time.Second})
 	check(t, err)

@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"sync/atomic"
 
 	"github.com/klauspost/compress/zstd"
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -125,7 +122,7 @@ func shallowCopy[M proto.Message](message M) M {
 
 // Returns a part that has this batch packed, or nil if it should stay plain.
 func packedPart(part *pb.AppendPart, batch []byte) *pb.AppendPart {
-	// Tables are stored plain. And an older node would accept the part as one that only checks its keys.
+	// Tables are stored plain.
 	if part.GetConditions().GetTable() || len(part.GetConditions().GetKeys()) > 0 {
 		return nil
 	}
@@ -165,42 +162,26 @@ func packedRequest(request any) any {
 	return nil
 }
 
-// Packs the appends of one stream, or the calls of one connection, once the node has reported that it accepts that.
-// The layers above keep the plain batch, for retries at other nodes.
+// Packs appends on their way to a node. The layers above keep the plain batch.
 type packer struct {
 	disabled bool
-	accepted atomic.Bool
 }
 
-func (p *packer) observe(answer any) {
-	if answer, ok := answer.(interface{ GetAcceptsPacked() bool }); ok {
-		p.accepted.Store(!p.disabled && answer.GetAcceptsPacked())
-	}
-}
-
-// An older release may have replaced the node since its last answer. It finds no record in a packed part, and then
-// gets the plain request.
-func (p *packer) intercept(
+func (p packer) intercept(
 	ctx context.Context, method string, request, answer any, channel *grpc.ClientConn, invoke grpc.UnaryInvoker,
 	options ...grpc.CallOption,
 ) error {
-	if p.accepted.Load() {
+	if !p.disabled {
 		if packed := packedRequest(request); packed != nil {
-			if err := invoke(ctx, method, packed, answer, channel, options...); status.Code(err) != codes.InvalidArgument {
-				return err
-			}
+			request = packed
 		}
 	}
-	if err := invoke(ctx, method, request, answer, channel, options...); err != nil {
-		return err
-	}
-	p.observe(answer)
-	return nil
+	return invoke(ctx, method, request, answer, channel, options...)
 }
 
 // Takes over a message for a stream, and returns the one to send.
-func (p *packer) forStream(message *appendMessage) any {
-	if !p.accepted.Load() {
+func (p packer) forStream(message *appendMessage) any {
+	if p.disabled {
 		return message
 	}
 	part := packedPart(message.part, message.batch.ReadOnlyData())

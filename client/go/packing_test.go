@@ -9,9 +9,7 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/mem"
-	"google.golang.org/grpc/status"
 
 	pb "quorate/internal/quoratev1"
 )
@@ -64,45 +62,30 @@ func TestTheGoldenFrameUnpacks(t *testing.T) {
 	}
 }
 
-func TestCallsArePackedOnlyWhileTheNodeAcceptsIt(t *testing.T) {
-	for disabled, want := range map[bool][]bool{
-		false: {false, true, true, false, false},
-		true:  {false, false, false, false},
-	} {
-		packer := &packer{disabled: disabled}
+func TestCallsArePackedUnlessThatIsDisabled(t *testing.T) {
+	for _, disabled := range []bool{false, true} {
 		request := &pb.AppendRequest{Receipt: true, Part: &pb.AppendPart{Log: "a", Batch: compressible}}
-		var packed []bool
-		for _, accepts := range []bool{true, true, false, false} {
-			node := func(_ context.Context, _ string, request, answer any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
-				sent := request.(*pb.AppendRequest)
-				if !sent.Receipt || sent.Part.Log != "a" || (sent.Part.Packed == nil) == (sent.Part.Batch == nil) {
-					t.Errorf("the node got %v", sent)
-				}
-				packed = append(packed, sent.Part.Packed != nil)
-				if sent.Part.Packed != nil && !accepts {
-					return status.Error(codes.InvalidArgument, "the append has no record")
-				}
-				answer.(*pb.AppendResponse).AcceptsPacked = accepts
-				return nil
-			}
-			if err := packer.intercept(t.Context(), "", request, &pb.AppendResponse{}, nil, node); err != nil {
-				t.Fatal(err)
-			}
+		var sent *pb.AppendRequest
+		node := func(_ context.Context, _ string, request, _ any, _ *grpc.ClientConn, _ ...grpc.CallOption) error {
+			sent = request.(*pb.AppendRequest)
+			return nil
 		}
-		if !slices.Equal(packed, want) {
-			t.Errorf("disabled: %v, packed: %v", disabled, packed)
+		if err := (packer{disabled: disabled}).intercept(t.Context(), "", request, nil, nil, node); err != nil {
+			t.Fatal(err)
+		}
+		isPlain := sent.Part.Packed == nil
+		if !sent.Receipt || sent.Part.Log != "a" || isPlain != disabled || isPlain != (sent.Part.Batch != nil) {
+			t.Errorf("disabled: %v, the node got %v", disabled, sent)
 		}
 	}
 }
 
-func TestAStreamPacksAfterAnAnswerThatAcceptsIt(t *testing.T) {
+func TestAStreamPacksUnlessThatIsDisabled(t *testing.T) {
 	message := &appendMessage{&pb.AppendStreamRequest{Tag: 7}, &pb.AppendRequest{}, &pb.AppendPart{}, mem.SliceBuffer(compressible)}
-	var packer packer
-	if packer.forStream(message) != message {
-		t.Fatal("it was packed before any answer")
+	if (packer{disabled: true}).forStream(message) != message {
+		t.Fatal("it was packed although that is disabled")
 	}
-	packer.observe(&pb.AppendResponse{AcceptsPacked: true})
-	sent := packer.forStream(message).(*pb.AppendStreamRequest)
+	sent := packer{}.forStream(message).(*pb.AppendStreamRequest)
 	if plain, err := unpack(sent.Append.Part.Packed); err != nil || sent.Tag != 7 || !bytes.Equal(plain, compressible) {
 		t.Fatal(sent.Tag, len(plain), err)
 	}

@@ -109,11 +109,6 @@ func (p *partitionWorker) ask(ctx context.Context, client *Client, leave bool) (
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.AssignPartitionResponse, error) {
 			return stub.AssignPartition(ctx, request)
 		}))
-	if err != nil && err.Kind == ErrUnsupported {
-		// A leader of an older release gives no advice, so the first worker to claim the partition gets it.
-		client.outage.answered(true)
-		return true, nil
-	}
 	return answer.GetAssigned(), err
 }
 

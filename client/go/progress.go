@@ -69,8 +69,7 @@ type progress struct {
 }
 
 // Sets the first offset from the stream's first message. For a time, only the first batch shows that offset.
-func (p *progress) begin(start Start, compacted bool, first *pb.ReadResponse) *Error {
-	header := first.Header
+func (p *progress) begin(start Start, compacted bool, header *pb.ReadHeader) {
 	oldest := header.StartOffset
 	p.compacted = compacted
 	if compacted && header.RowsFrom != nil {
@@ -81,12 +80,7 @@ func (p *progress) begin(start Start, compacted bool, first *pb.ReadResponse) *E
 		p.next = &start.value
 	case startLast:
 		p.next = new(max(header.NextOffset-min(start.value, header.NextOffset), oldest))
-		// Older nodes ignore the request for compacted records, and would leave them out.
-		if *p.next < header.StartOffset && first.FilteredTo == nil {
-			return newError(ErrUnsupported, "node %d can't read compacted records; upgrade it to 0.10.0", header.ServedBy)
-		}
 	}
-	return nil
 }
 
 // The packings to ask for on the next stream.

@@ -80,13 +80,3 @@ func TestGapsAmongCompactedRecordsCountOnlyAfterTheBatchesBeforeThem(t *testing.
 		t.Errorf("%v %v, next %d", offsets, err, *progress.next)
 	}
 }
-
-func TestNodeThatIgnoresTheRequestForCompactedRecordsIsRefused(t *testing.T) {
-	first := &pb.ReadResponse{Header: &pb.ReadHeader{StartOffset: 5, NextOffset: 7, RowsFrom: new(uint64(0))}}
-	if err := new(progress).begin(FromOldest(), true, first); err == nil || err.Kind != ErrUnsupported {
-		t.Error(err)
-	}
-	if err := new(progress).begin(FromLast(2), true, first); err != nil {
-		t.Error(err)
-	}
-}

@@ -88,10 +88,7 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 		return nil, err
 	}
 	r.header = first.Header
-	if err := r.progress.begin(cmp.Or(options.From, FromOldest()), options.Compacted, first); err != nil {
-		r.Close()
-		return nil, err
-	}
+	r.progress.begin(cmp.Or(options.From, FromOldest()), options.Compacted, first.Header)
 	c.warnOfPartitions(log, r.header.Partitions, "Client.ReadTopic")
 	c.warnOfCompacted(log, r.header.SkipsCompacted, "Client.ReadTopic or ReadOptions.Compacted")
 	r.progress.push(first)

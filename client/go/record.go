@@ -15,10 +15,8 @@ import (
 // Limits of records and batches. Nodes have the same (docs/reference/limits.md).
 const (
 	// MaxRecordBytes is the largest size of a record: value, key and headers together. Each header after the first
-	// MaxHeaders counts 8 bytes more than its name and value.
+	// 64 counts 8 bytes more than its name and value.
 	MaxRecordBytes = 10 << 20
-	// MaxSmallRecordBytes is the same limit in clusters below format level 15, and so in releases before 0.10.0.
-	MaxSmallRecordBytes = 1 << 20
 	// MaxBatchBytes is the largest size of a serialized batch of several records. A larger record has a batch to itself.
 	MaxBatchBytes = 4 << 20
 	// MaxBatchRecords is the largest number of records in one batch.
@@ -26,16 +24,14 @@ const (
 	// MaxKeyBytes is the longest key of a record.
 	MaxKeyBytes = 64 << 10
 	// MaxRecordHeaders is the largest number of headers of one record.
-	MaxRecordHeaders = MaxHeaders + MaxSmallRecordBytes/headerOverheadBytes
-	// MaxHeaders is the largest number of headers of one record while a node runs a release before 0.9.0.
-	MaxHeaders = 64
-	// MaxHeaderBytes is the largest size of all headers of one record, names and values together, while a node runs
-	// a release before 0.9.0.
-	MaxHeaderBytes = 64 << 10
+	MaxRecordHeaders = freeHeaders + (1<<20)/headerOverheadBytes
 )
 
-// What each header after the first MaxHeaders adds to a record's size.
-const headerOverheadBytes = 8
+// Each header after the first freeHeaders adds headerOverheadBytes to a record's size.
+const (
+	freeHeaders         = 64
+	headerOverheadBytes = 8
+)
 
 // Record is what logs consist of.
 type Record struct {
@@ -160,7 +156,7 @@ func (r *Record) check() *Error {
 
 // The size that MaxRecordBytes limits.
 func (r *Record) countedBytes() int {
-	overhead := max(len(r.Headers)-MaxHeaders, 0) * headerOverheadBytes
+	overhead := max(len(r.Headers)-freeHeaders, 0) * headerOverheadBytes
 	return len(r.Value) + len(r.Key) + r.headerBytes() + overhead
 }
 
@@ -170,14 +166,6 @@ func (r *Record) headerBytes() int {
 		size += len(header.Name) + len(header.Value)
 	}
 	return size
-}
-
-// Reports whether nodes of release 0.9.0 accept the record's size.
-func (r *Record) isSmall() bool { return r.countedBytes() <= MaxSmallRecordBytes }
-
-// Reports whether nodes before release 0.9.0 accept the record's size and its headers.
-func (r *Record) isSmallWithSmallHeaders() bool {
-	return r.isSmall() && len(r.Headers) <= MaxHeaders && r.headerBytes() <= MaxHeaderBytes
 }
 
 // Encoded records. A batch is a serialized RecordBatch, which is a sequence of length-prefixed records. Two

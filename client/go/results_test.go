@@ -128,7 +128,7 @@ func TestResultsAreAppendedOnceUnderRandomFaults(t *testing.T) {
 func checkCopies(t *testing.T, cluster *realCluster, client *quorate.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Second)
 	defer cancel()
-	prepareCursors(ctx, t, client, "{l}", "{l}-marker", "{l}/shared", "{l}/ordered")
+	createLogs(ctx, t, client, "{l}", "{l}-marker", "{l}/shared", "{l}/ordered")
 	const total = 500
 	for n := 0; n < total; n += 10 {
 		_, err := client.Append(ctx, "{l}", records(numbered(total)[n:n+10]...)...)

@@ -73,8 +73,7 @@ type Retained struct {
 	FirstKept uint64
 }
 
-// SetRetention sets a log's retention limits. It fails with [ErrUnsupported] while a node of the cluster
-// runs an older release.
+// SetRetention sets a log's retention limits.
 func (c *Client) SetRetention(
 	ctx context.Context, name string, retention Retention, options ChangeOptions,
 ) (Retained, error) {

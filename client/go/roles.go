@@ -12,7 +12,7 @@ import (
 )
 
 // A link counts as deleted when none of a site's nodes has reported it for this long. One node may omit it because it
-// is behind, or runs an earlier release.
+// is behind.
 const linkDeletedAfter = 3 * time.Second
 
 // The latest state of a link at one site.

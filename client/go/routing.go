@@ -264,17 +264,8 @@ func (r *routing) set(log string, leader knownLeader) {
 
 // nil for a hint without an address, which can't be followed.
 func leaderFromWire(hint *pb.LeaderHint) *Leader {
-	if hint == nil {
+	if hint.GetHostPort() == "" {
 		return nil
 	}
-	address := hint.HostPort
-	if address == "" {
-		// A node of an older release gives only the URL.
-		parsed, err := parseEndpoint(hint.Address, false)
-		if err != nil {
-			return nil
-		}
-		address = parsed.hostPort
-	}
-	return &Leader{hint.NodeId, address, hint.Term}
+	return &Leader{hint.NodeId, hint.HostPort, hint.Term}
 }

@@ -6,8 +6,6 @@ import (
 	"iter"
 
 	"google.golang.org/grpc"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "quorate/internal/quoratev1"
 )
@@ -28,7 +26,7 @@ type ScanOptions struct {
 	Consistency Consistency
 	// Reverse returns the same range of keys, from the highest one down. It can't be combined with FromOffset.
 	Reverse bool
-	// KeysOnly leaves out values and headers. Nodes before 0.9.0 still send them.
+	// KeysOnly leaves out values and headers.
 	KeysOnly bool
 }
 
@@ -91,23 +89,19 @@ func (t *Table) scan(ctx context.Context, options ScanOptions) (*Scanner, *Error
 func scanRequest(request *pb.ScanTableRequest) streamRequest {
 	return func(ctx context.Context, stub pb.LogServiceClient) (grpc.ServerStreamingClient[pb.ReadResponse], error) {
 		stream, err := stub.ScanTable(ctx, request)
-		return scanStream{stream, request.Reverse}, err
+		return scanStream{stream}, err
 	}
 }
 
 // Presents a scan to a feed as a read that has rows.
 type scanStream struct {
 	grpc.ServerStreamingClient[pb.ScanTableResponse]
-	reverse bool
 }
 
 func (s scanStream) Recv() (*pb.ReadResponse, error) {
 	response, err := s.ServerStreamingClient.Recv()
 	if err != nil {
 		return nil, err
-	}
-	if s.reverse && response.Header != nil && !response.Reversed {
-		return nil, status.Error(codes.Unimplemented, "a scan in reverse needs version 0.9.0 on all nodes")
 	}
 	return &pb.ReadResponse{Header: response.Header, Rows: response.Rows}, nil
 }

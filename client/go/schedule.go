@@ -9,7 +9,7 @@ import (
 )
 
 // Schedule appends records to a log or a topic at a later time, exactly once. Until then they wait in a table next to
-// each log, so the program need not keep running. It needs format level 15.
+// each log, so the program need not keep running.
 //
 // All methods may be called from several goroutines.
 type Schedule struct {
@@ -179,13 +179,7 @@ func (s *Schedule) create(ctx context.Context, found topic, index int) (*Table, 
 	if table := s.confirmed(answer.Log); table != nil {
 		return table, nil
 	}
-	err = newError(ErrUnsupported, "scheduled records need release 0.10.0 on all nodes; nothing was scheduled")
-	if answer.Created {
-		if failure := s.client.deleteIfPresent(ctx, name, answer.Log.Incarnation); failure != nil {
-			err.Message += ". Delete the empty table " + name + ", which this call could not: " + failure.Message
-		}
-	}
-	return nil, err
+	return nil, newError(ErrLogExists, "a log that is not a schedule has the name %q, so nothing was scheduled", name)
 }
 
 func (s *Schedule) cancelIn(ctx context.Context, index int, id string) (bool, *Error) {

@@ -14,9 +14,6 @@ const (
 	checkSlowEvery = 50 * time.Millisecond
 )
 
-// A cluster that doesn't take untried records would count an attempt for each.
-func (c *claim) returnsUnbegun() bool { return !c.ordered && c.takesUntried }
-
 // Keeps records that were read for the next delivery. Returns false if they have been taken back.
 func (k *keeper) reserve(claim *claim, span Offsets) bool {
 	k.mu.Lock()
@@ -53,7 +50,7 @@ func (k *keeper) checkSlowWork() {
 		if k.jobs.Timeout > 0 {
 			k.failOverdue(claim)
 		}
-		hasUnbegun := claim.returnsUnbegun() && !claim.firstDelivery.IsZero() && len(claim.held) > 0
+		hasUnbegun := !claim.ordered && !claim.firstDelivery.IsZero() && len(claim.held) > 0
 		if hasUnbegun && time.Since(claim.firstDelivery) >= keepUnbegun {
 			k.returnUnbegun(claim)
 		}

@@ -17,43 +17,36 @@ func result(values ...string) quorate.AppendPart {
 }
 
 func TestRecordsAfterASlowJobGoToAnIdleWorkerUntried(t *testing.T) {
-	for _, isOld := range []bool{false, true} {
-		withCluster(t, func(t *testing.T, cluster *fakeCluster) {
-			cluster.state.isOld = isOld
-			cluster.fill(6, 4)
-			client := cluster.client()
-			slow := consume(t, client, "l", sharedByTen)
-			delivery := expectNext(t, slow, "0,1,2,3 x1")
-			begun := 0
-			for at := range delivery.All() {
-				if begun++; at == 1 {
-					time.Sleep(900 * time.Millisecond)
-					expectReady(t, client, 0)
-					time.Sleep(time.Minute)
-				}
-				delivery.Part(at, at+1).Done()
+	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
+		cluster.fill(6, 4)
+		client := cluster.client()
+		slow := consume(t, client, "l", sharedByTen)
+		delivery := expectNext(t, slow, "0,1,2,3 x1")
+		begun := 0
+		for at := range delivery.All() {
+			if begun++; at == 1 {
+				time.Sleep(900 * time.Millisecond)
+				expectReady(t, client, 0)
+				time.Sleep(time.Minute)
 			}
-			if isOld {
-				expectNext(t, slow, "4,5 x1")
-			} else {
-				idle := consume(t, client, "l", sharedByTen)
-				expectNext(t, idle, "2,3 x1")
-				expectNext(t, idle, "4,5 x1")
-				cluster.fill(1, 1)
-				expectNext(t, slow, "6 x1")
-			}
-			if expected := map[bool]int{false: 2, true: 4}[isOld]; begun != expected {
-				t.Errorf("old nodes: %v; %d jobs were begun", isOld, begun)
-			}
-		})
-	}
+			delivery.Part(at, at+1).Done()
+		}
+		idle := consume(t, client, "l", sharedByTen)
+		expectNext(t, idle, "2,3 x1")
+		expectNext(t, idle, "4,5 x1")
+		cluster.fill(1, 1)
+		expectNext(t, slow, "6 x1")
+		if begun != 2 {
+			t.Errorf("%d jobs were begun", begun)
+		}
+	})
 }
 
-// Expects so many records that no worker has. Older nodes can't tell.
+// Expects so many records that no worker has.
 func expectReady(t *testing.T, client *quorate.Client, expected uint64) {
 	t.Helper()
 	jobs, err := client.DescribeJobs(t.Context(), "l", "work", quorate.Consistency{})
-	if !errors.Is(err, quorate.ErrUnsupported) && (err != nil || jobs.Ready != expected) {
+	if err != nil || jobs.Ready != expected {
 		t.Errorf("%+v, %v", jobs, err)
 	}
 }

@@ -75,7 +75,7 @@ func (s *appendStream) report(ctx context.Context, event streamEvent) {
 
 // Receives answers until the stream ends. Returns why it did.
 func (s *appendStream) run(ctx context.Context, c *Client) *Error {
-	node, shown, err := c.siteOf(s.to).connections.reach(ctx, s.to)
+	node, shown, err := c.siteOf(s.to).connections.reach(ctx, s.to, true)
 	if err != nil {
 		return err
 	}
@@ -83,7 +83,7 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 	if failure != nil {
 		return shown.checkRefusal(fromStatus(failure, true, s.to))
 	}
-	packer := &packer{disabled: c.siteOf(s.to).connections.disablePacking}
+	packer := packer{disabled: c.siteOf(s.to).connections.disablePacking}
 	if !c.spawn(func() { s.send(ctx, stream, packer) }) {
 		return closedError()
 	}
@@ -99,7 +99,6 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 		event := streamEvent{tag: answer.Tag}
 		switch result := answer.Result.(type) {
 		case *pb.AppendStreamResponse_Ok:
-			packer.observe(result.Ok)
 			event.appended = result.Ok
 		case *pb.AppendStreamResponse_Error:
 			event.refused = shown.checkRefusal(fromDetail(result.Error).at(s.to))
@@ -110,7 +109,7 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 	}
 }
 
-func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStreamClient, packer *packer) {
+func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStreamClient, packer packer) {
 	for {
 		select {
 		case request, more := <-s.requests:

@@ -143,7 +143,7 @@ func (s *surveyor) survey(site int) {
 func (s *surveyor) ask(to endpoint) *Error {
 	ctx, cancel := context.WithTimeout(s.client.root, nameWithin)
 	defer cancel()
-	node, shown, err := s.client.siteOf(to).connections.reach(ctx, to)
+	node, shown, err := s.client.siteOf(to).connections.reach(ctx, to, false)
 	if err != nil {
 		return err
 	}

@@ -137,7 +137,6 @@ func (t *Table) sendGet(ctx context.Context, keys []string, required Consistency
 		return nil, incomplete("header", at).withEffect(EffectNone)
 	}
 	t.client.learn(t.name, at, required, answer.Header)
-	t.client.hasTables.Store(true)
 	return answer, nil
 }
 

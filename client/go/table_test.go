@@ -49,20 +49,6 @@ func TestRealNodesKeepTables(t *testing.T) {
 	}
 }
 
-func TestNodesWithoutTablesAreNoticed(t *testing.T) {
-	// Like released nodes, the scripted ones ignore all fields about tables.
-	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
-		client, options := cluster.client(), quorate.CreateOptions{IfAbsent: true}
-		_, err := client.CreateTable(t.Context(), "new", options, quorate.TableLimits{})
-		expectFailure(t, err, quorate.ErrUnsupported, quorate.EffectApplied)
-		_, err = client.CreateTable(t.Context(), "l", options, quorate.TableLimits{})
-		expectFailure(t, err, quorate.ErrUnsupported, quorate.EffectNone)
-		_, err = client.Table("l").Put(t.Context(), "k", nil, quorate.IfOffset("k", 7))
-		expectFailure(t, err, quorate.ErrInvalid, quorate.EffectNone)
-		expectValues(t, cluster)
-	})
-}
-
 func (t tableTest) until(condition func() bool) {
 	t.Helper()
 	for !condition() {
@@ -73,14 +59,8 @@ func (t tableTest) until(condition func() bool) {
 
 func (t tableTest) create(name string) {
 	t.Helper()
-	// A cluster that has just started does not know tables yet.
-	t.until(func() bool {
-		_, err := t.client.CreateTable(t.ctx, name, quorate.CreateOptions{IfAbsent: true}, quorate.TableLimits{})
-		if !errors.Is(err, quorate.ErrUnsupported) {
-			check(t, err)
-		}
-		return err == nil
-	})
+	_, err := t.client.CreateTable(t.ctx, name, quorate.CreateOptions{IfAbsent: true}, quorate.TableLimits{})
+	check(t, err)
 }
 
 // Writes "KEY=VALUE" and deletes "KEY", all in one step.

@@ -53,9 +53,7 @@ func tableFromWire(table *pb.TableInfo) *TableInfo {
 
 // CreateTable creates a log that is a [Table] for its whole life. A table that exists already keeps its limits.
 //
-// It fails with [ErrLogExists] if the name is taken by an ordinary log, even with [CreateOptions.IfAbsent], and with
-// [ErrUnsupported] while a node runs a release without tables. If that error has EffectApplied, the node has created an
-// ordinary log instead.
+// It fails with [ErrLogExists] if the name is taken by an ordinary log, even with [CreateOptions.IfAbsent].
 func (c *Client) CreateTable(
 	ctx context.Context, name string, options CreateOptions, limits TableLimits,
 ) (CreatedLog, error) {
@@ -64,18 +62,6 @@ func (c *Client) CreateTable(
 	}
 	created, err := c.create(ctx, name, options, limits.toWire())
 	if err != nil {
-		return CreatedLog{}, err
-	}
-	if created.Table == nil {
-		effect := EffectNone
-		if created.New {
-			effect = EffectApplied
-		}
-		const format = "the node's release has no tables, and %q is an ordinary log; upgrade all nodes, and use another name"
-		return CreatedLog{}, newError(ErrUnsupported, format, name).withEffect(effect)
-	}
-	c.hasTables.Store(true)
-	if err := limits.confirmTTL(created.LogInfo); err != nil && created.New {
 		return CreatedLog{}, err
 	}
 	return created, nil
@@ -100,25 +86,5 @@ func (c *Client) SetTableLimits(
 		return LogInfo{}, incomplete("log", at)
 	}
 	c.siteOf(at).routing.confirm(name, at, answer.Stamp)
-	log := logFromWire(answer.Log)
-	return log, limits.confirmTTL(log)
-}
-
-// Refuses conditions on keys unless the nodes check them. Releases without tables would append regardless. A cluster
-// that has had a table never runs such a release again, so the client asks only until it has seen one.
-func (c *Client) requireTables(ctx context.Context, parts []AppendPart) *Error {
-	for _, part := range parts {
-		if len(part.If) == 0 || c.hasTables.Load() {
-			continue
-		}
-		log, _, err := c.describe(ctx, part.Log, Consistency{Level: Linearizable})
-		if err != nil {
-			return err.withEffect(EffectNone)
-		}
-		if log.Table == nil {
-			return newError(ErrInvalid, "log %q is not a table, so it has no rows to check", part.Log)
-		}
-		c.hasTables.Store(true)
-	}
-	return nil
+	return logFromWire(answer.Log), nil
 }

@@ -109,10 +109,7 @@ func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Ta
 	for {
 		first, err := t.open(ctx, c)
 		if err == nil {
-			if err := t.progress.begin(cmp.Or(t.options.From, FromEnd()), options.Compacted, first); err != nil {
-				t.Close()
-				return nil, err
-			}
+			t.progress.begin(cmp.Or(t.options.From, FromEnd()), options.Compacted, first.Header)
 			t.note(first)
 			return t, nil
 		}

@@ -48,19 +48,15 @@ func TestTopicsOnRealNodes(t *testing.T) {
 		"added-partitions-lose-no-record":                 checkGrowth,
 		"a-last-attempt-risks-no-other-partition":         checkLastAttempts,
 	}
-	runTopicTests(t, newRealCluster(t), currentLevel, tests, func(t topicTest) {
+	runTopicTests(t, tests, func(t topicTest) {
 		_, err := t.client.CreateTopic(t.ctx, t.topic, quorate.TopicOptions{Partitions: 6, MaxAge: time.Hour})
 		check(t, err)
 	})
 }
 
-// The format level that has everything that the client uses.
-const currentLevel = 15
-
 // Starts one node with several groups, and runs each test on a topic with the test's name, which create must create.
-func runTopicTests(
-	t *testing.T, cluster *realCluster, level uint32, tests map[string]func(topicTest), create func(topicTest),
-) {
+func runTopicTests(t *testing.T, tests map[string]func(topicTest), create func(topicTest)) {
+	cluster := newRealCluster(t)
 	const groups = 4
 	cluster.launcher = newLauncher(t, cluster.binaries, cluster.dir,
 		"--nodes", "1", "--small-files", "--set", fmt.Sprint("groups=", groups))
@@ -73,7 +69,7 @@ func runTopicTests(
 	check(t, err)
 	topicTest{T: t, ctx: ctx}.until("all groups have reached the format level", func() bool {
 		status, err := quorateadminv1.NewAdminServiceClient(connection).Status(ctx, &quorateadminv1.StatusRequest{})
-		isBelow := func(group *quorateadminv1.GroupStatus) bool { return group.Level < level }
+		isBelow := func(group *quorateadminv1.GroupStatus) bool { return group.Level < quorate.RequiredLevel }
 		return err == nil && len(status.Groups) == groups && !slices.ContainsFunc(status.Groups, isBelow)
 	})
 	for name, test := range tests {
@@ -294,7 +290,7 @@ func checkTopicDeadLetters(t topicTest) {
 func checkRepeatedDeadLetter(t topicTest) {
 	_, err := t.client.CreateLog(t.ctx, "dead-once", quorate.CreateOptions{})
 	check(t, err)
-	_, err = t.client.Append(t.ctx, t.topic+"/1", quorate.Record{Headers: make([]quorate.Header, quorate.MaxHeaders)})
+	_, err = t.client.Append(t.ctx, t.topic+"/1", quorate.Record{Headers: make([]quorate.Header, 64)})
 	check(t, err)
 	// The rewind leaves the cursor as a crash before the acknowledgement does.
 	for _, cause := range []string{"first failure", "second failure"} {

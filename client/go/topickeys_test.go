@@ -19,7 +19,7 @@ func createCompactedTopic(t topicTest) {
 
 func TestKeysOfTopicsOnRealNodes(t *testing.T) {
 	captureWarnings(t)
-	runTopicTests(t, newRealCluster(t), currentLevel, map[string]func(topicTest){
+	runTopicTests(t, map[string]func(topicTest){
 		"a-key-is-found-and-changed-wherever-it-is":   checkKeysAnywhere,
 		"the-newest-of-several-rows-wins":             checkSeveralRows,
 		"an-offset-of-another-partition-is-refused":   checkAmbiguousOffset,

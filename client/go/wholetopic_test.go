@@ -3,7 +3,6 @@ package quorate_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -18,75 +17,18 @@ func createTopic(t topicTest) {
 	check(t, err)
 }
 
-// What works the same with the nodes of release 0.9.0.
-func wholeTopicTests() map[string]func(topicTest) {
-	return map[string]func(topicTest){
+func TestWholeTopicsOnRealNodes(t *testing.T) {
+	tests := map[string]func(topicTest){
 		"readers-get-all-partitions-even-added-ones":  checkTopicReaders,
 		"a-cursor-moves-in-all-partitions":            checkRewind,
 		"a-lost-partition-is-named":                   checkReadsOfLostPartition,
 		"an-interrupted-growth-is-finished":           checkInterruptedGrowth,
 		"an-interrupted-deletion-is-finished":         checkInterruptedDeletion,
 		"a-deletion-removes-only-what-the-topic-left": checkLeftovers,
+		"scheduled-records-wait-and-come-once":        checkSchedule,
+		"an-id-that-waits-is-replaced":                checkReplacedSchedule,
 	}
-}
-
-func TestWholeTopicsOnRealNodes(t *testing.T) {
-	tests := wholeTopicTests()
-	tests["scheduled-records-wait-and-come-once"] = checkSchedule
-	tests["an-id-that-waits-is-replaced"] = checkReplacedSchedule
-	runTopicTests(t, newRealCluster(t), currentLevel, tests, createTopic)
-}
-
-func TestWholeTopicsOnANodeOfRelease090(t *testing.T) {
-	cluster := newRealCluster(t)
-	old := os.Getenv("QUORATE_OLD_BIN_DIR")
-	if old == "" {
-		t.Skip("QUORATE_OLD_BIN_DIR is not set")
-	}
-	mixed := t.TempDir()
-	// The launcher is not part of a release.
-	folders := map[string]string{"quorate": old, "quorate-node": old, "quorate-launcher": cluster.binaries}
-	for program, folder := range folders {
-		check(t, os.Symlink(folder+"/"+program, mixed+"/"+program))
-	}
-	cluster.binaries = mixed
-	tests := wholeTopicTests()
-	tests["what-the-node-lacks-is-refused"] = checkMissingFeatures
-	runTopicTests(t, cluster, 14, tests, createTopic)
-}
-
-func checkMissingFeatures(t topicTest) {
-	_, err := t.client.Schedule(t.topic).Append(t.ctx, quorate.Text("lost"), quorate.DueIn(time.Hour), "")
-	expectFailure(t.T, err, quorate.ErrUnsupported, quorate.EffectNone)
-	t.expect(t.list("{"+t.topic), "[] []")
-
-	t.topic += "-compacted"
-	createCompactedTopic(t)
-	t.compact()
-	t.expect(t.get(t.client.Table(t.topic), "eve"), "[new]")
-	for _, err := range t.client.ReadTopic(t.ctx, t.topic, quorate.TopicReadOptions{}) {
-		t.refused(err, quorate.ErrUnsupported)
-	}
-	t.process(t.worker(quorate.ConsumeOptions{}), 1)
-}
-
-// The scripted nodes lack ListCursors and schedules, like those of release 0.9.0.
-func TestOlderNodesListCursorsByLogAndScheduleNothing(t *testing.T) {
-	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
-		client := cluster.client()
-		for _, cursor := range []string{"bill", "billing"} {
-			_, err := client.SetCursor(t.Context(), "l", cursor, quorate.CursorOptions{})
-			check(t, err)
-		}
-		listed, err := client.ListCursors(t.Context(), quorate.CursorQuery{Topic: "l", Cursor: "bill"})
-		if err != nil || len(listed) != 1 || listed[0].Log != "l" || listed[0].Name != "bill" {
-			t.Error(listed, err)
-		}
-		_, err = client.Schedule("l").Append(t.Context(), quorate.Text("lost"), quorate.DueIn(time.Hour), "")
-		expectFailure(t, err, quorate.ErrUnsupported, quorate.EffectNone)
-		_, _, err = client.DescribeLog(t.Context(), "{l}-later", quorate.Consistency{})
-		expectFailure(t, err, quorate.ErrLogNotFound, quorate.EffectNone)
-	})
+	runTopicTests(t, tests, createTopic)
 }
 
 func (t topicTest) append(partition int, value string) quorate.Appended {

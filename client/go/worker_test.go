@@ -46,7 +46,7 @@ func checkDeletedCursors(t *testing.T, client *quorate.Client) {
 	for _, shared := range []bool{false, true} {
 		for _, replaced := range []bool{false, true} {
 			log := fmt.Sprintf("deleted-%v-%v", shared, replaced)
-			prepareCursors(ctx, t, client, log)
+			createLogs(ctx, t, client, log)
 			_, err := client.Append(ctx, log, quorate.Text("0"))
 			check(t, err)
 			// It holds no claim when the cursor is deleted.
@@ -79,7 +79,7 @@ func checkDeletedCursors(t *testing.T, client *quorate.Client) {
 func checkQueues(t *testing.T, client *quorate.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	prepareCursors(ctx, t, client, "queue")
+	createLogs(ctx, t, client, "queue")
 	retention := quorate.Retention{MaxRecords: 2, RefuseWhenFull: true, TrimAcknowledged: true}
 	retained, err := client.SetRetention(ctx, "queue", retention, quorate.ChangeOptions{})
 	if check(t, err); retained.Retention != retention {

@@ -191,7 +191,7 @@ func (LinkRole) EnumDescriptor() ([]byte, []int) {
 type RunnerCause int32
 
 const (
-	// There is no problem, or the runner or the node is older than release 0.10.0.
+	// There is no problem.
 	RunnerCause_RUNNER_CAUSE_UNSPECIFIED RunnerCause = 0
 	RunnerCause_RUNNER_CAUSE_OTHER       RunnerCause = 1
 	// It can't read these groups of the source, or not all of their logs.
@@ -436,15 +436,15 @@ func (MemberGoal_Kind) EnumDescriptor() ([]byte, []int) {
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// view, read, append, fence, trim, create, delete, configure, replicate, own, observe, operate, access, delegate, admin.
-	// `own` requires format level 15. It makes Kafka's groups ("kafka:GROUP") or transactional ids ("kafka-txn:ID")
-	// exclusive to the principals that have it for them. With "*" it covers all of them, and makes none exclusive.
-	// `view` requires format level 14. It shows records and cursors, and changes nothing; `read` includes it.
+	// `own` makes Kafka's groups ("kafka:GROUP") or transactional ids ("kafka-txn:ID") exclusive to the principals that
+	// have it for them. With "*" it covers all of them, and makes none exclusive.
+	// `view` shows records and cursors, and changes nothing; `read` includes it.
 	Actions []string `protobuf:"bytes,1,rep,name=actions,proto3" json:"actions,omitempty"`
 	// An exact name, a prefix that ends with '/', ':' or '.' and a '*' ("orders/*"), or "*". The actions
 	// observe, operate, access, delegate and admin concern the cluster and need "*".
-	// From format level 15 on, a prefix may also end with '-' or '_'.
-	// From format level 14 on, "orders/#" names a topic: the logs "orders" and "orders/1" to "orders/9999". From
-	// level 15 on, it leaves out an existing log that is not a partition, unless the principal has created that log.
+	// A prefix may also end with '-' or '_'.
+	// "orders/#" names a topic: the logs "orders" and "orders/1" to "orders/9999". It leaves out an existing log that is
+	// not a partition, unless the principal has created that log.
 	Logs          string `protobuf:"bytes,2,opt,name=logs,proto3" json:"logs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -697,7 +697,6 @@ type Principal struct {
 	BytesPerS   *uint64 `protobuf:"varint,5,opt,name=bytes_per_s,json=bytesPerS,proto3,oneof" json:"bytes_per_s,omitempty"`
 	// Storage quota: maximum bytes in the logs that it and its dependants created, in all groups. Appends beyond the quota
 	// are refused with QUOTA_EXCEEDED, whoever sends them. In a change, absent leaves the limit as it is, and 0 removes it.
-	// Requires format level 5.
 	StoredBytes *uint64 `protobuf:"varint,6,opt,name=stored_bytes,json=storedBytes,proto3,oneof" json:"stored_bytes,omitempty"`
 	// Current usage of the quota. Only in answers.
 	StoredBytesNow uint64 `protobuf:"varint,7,opt,name=stored_bytes_now,json=storedBytesNow,proto3" json:"stored_bytes_now,omitempty"`
@@ -706,11 +705,11 @@ type Principal struct {
 	RevokedCertificates []string `protobuf:"bytes,8,rep,name=revoked_certificates,json=revokedCertificates,proto3" json:"revoked_certificates,omitempty"`
 	// Its appends and logs also count in the quotas of this principal, and of that one's sponsors. It is a dependant of
 	// them all. A principal with limits becomes the sponsor of those that it creates. In a change, absent leaves the
-	// sponsor as it is, and "" removes it. Only an administrator can change it. Requires format level 15.
+	// sponsor as it is, and "" removes it. Only an administrator can change it.
 	Sponsor *string `protobuf:"bytes,9,opt,name=sponsor,proto3,oneof" json:"sponsor,omitempty"`
 	// Says which of `tokens` are logins. To add a login, list it in both fields; to revoke it, remove its token. In a
 	// change, a login that the principal has already may be left out here. Only an administrator can add or prolong a
-	// login. Requires format level 15.
+	// login.
 	Logins        []*Login `protobuf:"bytes,10,rep,name=logins,proto3" json:"logins,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -929,9 +928,9 @@ type GetAccessResponse struct {
 	// The setting auth.administrators of the node that answers. If it has any and `enforced` is false, that node serves
 	// only these.
 	Administrators []string `protobuf:"bytes,5,rep,name=administrators,proto3" json:"administrators,omitempty"`
-	// Whether the cluster's format level allows principals to have a sponsor.
+	// Whether principals may have a sponsor. Always set.
 	AllowsSponsors bool `protobuf:"varint,6,opt,name=allows_sponsors,json=allowsSponsors,proto3" json:"allows_sponsors,omitempty"`
-	// Whether it allows logins. Releases before 0.10.0 ignore `Principal.logins`.
+	// Whether they may have logins. Always set.
 	AllowsLogins bool `protobuf:"varint,7,opt,name=allows_logins,json=allowsLogins,proto3" json:"allows_logins,omitempty"`
 	// The setting auth.issuers of the node that answers.
 	Issuers       []*Issuer `protobuf:"bytes,8,rep,name=issuers,proto3" json:"issuers,omitempty"`
@@ -1039,11 +1038,9 @@ type ChangeAccessRequest struct {
 	// For a change that forbids nothing: waits only a few seconds for groups and members, and names
 	// those that lack it. A change that only adds tokens always does so.
 	AllowPartial bool `protobuf:"varint,5,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
-	// Marks the change as a copy from another cluster in the audit log. Only an administrator may set it. Releases before
-	// 0.9.0 ignore it.
+	// Marks the change as a copy from another cluster in the audit log. Only an administrator may set it.
 	Origin *AccessOrigin `protobuf:"bytes,6,opt,name=origin,proto3" json:"origin,omitempty"`
-	// Requires format level 14. The certificate that the caller presents is not accepted here. Releases before 0.9.0
-	// ignore this field, so check `certificates_revoked` in the answer.
+	// The certificate that the caller presents is not accepted here.
 	RevokeCertificates []*CertificateRevocation `protobuf:"bytes,7,rep,name=revoke_certificates,json=revokeCertificates,proto3" json:"revoke_certificates,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -1422,11 +1419,10 @@ type WhoAmIResponse struct {
 	ClusterId     []byte `protobuf:"bytes,3,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	// For clients that follow the writing site: this node's links, each with the state of the group that has changed
 	// last, and the age of the oldest. Only name, id, role, peer, term, `forced` and age are set, and those patterns that
-	// overlap the caller's rules. Releases before 0.9.0 send none.
+	// overlap the caller's rules.
 	Links []*LinkStatus `protobuf:"bytes,4,rep,name=links,proto3" json:"links,omitempty"`
-	// The caller's rules, as this node has them. Empty if permissions are not enforced. Releases before 0.9.0 don't set it.
-	Rules *CallerRules `protobuf:"bytes,5,opt,name=rules,proto3" json:"rules,omitempty"`
-	// Releases before 0.10.0 set neither of these.
+	// The caller's rules, as this node has them. Empty if permissions are not enforced.
+	Rules     *CallerRules    `protobuf:"bytes,5,opt,name=rules,proto3" json:"rules,omitempty"`
 	Quotas    *CallerQuotas   `protobuf:"bytes,6,opt,name=quotas,proto3" json:"quotas,omitempty"`
 	Exclusive *ExclusiveNames `protobuf:"bytes,7,opt,name=exclusive,proto3" json:"exclusive,omitempty"`
 	// Only for a caller with a JWT: the time left until its `exp`, by this node's clock. It is 0 after that, while the node
@@ -1436,11 +1432,15 @@ type WhoAmIResponse struct {
 	Login   *Login `protobuf:"bytes,9,opt,name=login,proto3" json:"login,omitempty"`
 	Subject string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
 	// The fewest voters that one of this node's groups has. A majority of them stores each acknowledged record. 0: the
-	// node has no group yet, or runs a release before 0.10.0.
+	// node has no group yet.
 	Voters uint32 `protobuf:"varint,11,opt,name=voters,proto3" json:"voters,omitempty"`
-	// Like `links`: the last 16 that were deleted at format level 15, as they were then, the latest first. Both sites may
-	// have kept the logs, and a client with both stays with the one that was the source.
-	EndedLinks    []*LinkStatus `protobuf:"bytes,20,rep,name=ended_links,json=endedLinks,proto3" json:"ended_links,omitempty"`
+	// Like `links`: the last 16 that were deleted, as they were then, the latest first. Both sites may have kept the
+	// logs, and a client with both stays with the one that was the source.
+	EndedLinks []*LinkStatus `protobuf:"bytes,20,rep,name=ended_links,json=endedLinks,proto3" json:"ended_links,omitempty"`
+	// The format level that this node serves: that of its group 0, but at least the lowest that its release serves. A
+	// client checks it before its first call, because a node ignores the fields that it doesn't know. 0: the node runs a
+	// release before 0.11.0.
+	FormatLevel   uint32 `protobuf:"varint,21,opt,name=format_level,json=formatLevel,proto3" json:"format_level,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1557,6 +1557,13 @@ func (x *WhoAmIResponse) GetEndedLinks() []*LinkStatus {
 		return x.EndedLinks
 	}
 	return nil
+}
+
+func (x *WhoAmIResponse) GetFormatLevel() uint32 {
+	if x != nil {
+		return x.FormatLevel
+	}
+	return 0
 }
 
 // The limits that apply to a caller: the lowest of its own, and of the principals that are charged for it.
@@ -1791,14 +1798,12 @@ type StatusResponse struct {
 	Links []*LinkStatus `protobuf:"bytes,20,rep,name=links,proto3" json:"links,omitempty"`
 	// The map as this node has applied it. Absent without placement. With it, `groups` has only this node's replicas.
 	Placement *PlacementMap `protobuf:"bytes,21,opt,name=placement,proto3" json:"placement,omitempty"`
-	// Absent if the node's release does not scrub.
-	Scrub *ScrubStatus `protobuf:"bytes,25,opt,name=scrub,proto3" json:"scrub,omitempty"`
+	Scrub     *ScrubStatus  `protobuf:"bytes,25,opt,name=scrub,proto3" json:"scrub,omitempty"`
 	// The services that have reported to this node. Other nodes may have newer reports of the same instances.
 	Services []*ServiceStatus `protobuf:"bytes,26,rep,name=services,proto3" json:"services,omitempty"`
 	// The time on which most voters agree, milliseconds since the Unix epoch. Absent if this node knows of none.
 	AgreedTimeMs *uint64 `protobuf:"varint,27,opt,name=agreed_time_ms,json=agreedTimeMs,proto3,oneof" json:"agreed_time_ms,omitempty"`
-	// The archives and links, with what this node knows against them. The reports in `services` can add more. Releases
-	// before 0.10.0 send none.
+	// The archives and links, with what this node knows against them. The reports in `services` can add more.
 	Protections   []*Protection `protobuf:"bytes,28,rep,name=protections,proto3" json:"protections,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2161,7 +2166,7 @@ type ServiceReport struct {
 	SilentAfterMs uint64 `protobuf:"varint,7,opt,name=silent_after_ms,json=silentAfterMs,proto3" json:"silent_after_ms,omitempty"`
 	// The service was stopped on purpose, and this is its last report.
 	Stopped bool `protobuf:"varint,8,opt,name=stopped,proto3" json:"stopped,omitempty"`
-	// The parts of its work that it can't do. At most 8. Releases before 0.10.0 ignore them.
+	// The parts of its work that it can't do. At most 8.
 	Shortfalls    []*Shortfall `protobuf:"bytes,9,rep,name=shortfalls,proto3" json:"shortfalls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2443,7 +2448,7 @@ type LinkStatus struct {
 	Runner *RunnerStatus `protobuf:"bytes,15,opt,name=runner,proto3" json:"runner,omitempty"`
 	// The topics that begin in this group, and of which the links to the peer cover only some partitions.
 	PartialTopics []string `protobuf:"bytes,16,rep,name=partial_topics,json=partialTopics,proto3" json:"partial_topics,omitempty"`
-	// Only at a source, from format level 14 on.
+	// Only at a source.
 	Contact *LinkContact `protobuf:"bytes,20,opt,name=contact,proto3" json:"contact,omitempty"`
 	Notice  LinkNotice   `protobuf:"varint,21,opt,name=notice,proto3,enum=quorate.admin.v1.LinkNotice" json:"notice,omitempty"`
 	// The time since records were skipped that had expired at the source, and that no table has as rows.
@@ -2453,15 +2458,15 @@ type LinkStatus struct {
 	// Source: the mirror has not caught up since a rejoin or a change of its source, or within `max_age_ms` of its creation.
 	AwaitsCopy bool `protobuf:"varint,31,opt,name=awaits_copy,json=awaitsCopy,proto3" json:"awaits_copy,omitempty"`
 	// When this group's copies become writable, their records and rows continue with the ages that they had at the
-	// source. Otherwise their ages follow from their dates. It is set from format level 15 on.
+	// source. Otherwise their ages follow from their dates.
 	KeepsAges bool `protobuf:"varint,32,opt,name=keeps_ages,json=keepsAges,proto3" json:"keeps_ages,omitempty"`
 	// Only from ListLinks: the patterns on which the caller lacks `replicate`.
 	RefusedPatterns []string `protobuf:"bytes,33,rep,name=refused_patterns,json=refusedPatterns,proto3" json:"refused_patterns,omitempty"`
-	// Copy, from format level 15 on: the cursors that were created here, and that the source's cursors of the same names
-	// have replaced within the last day. At most the last 64.
+	// Copy: the cursors that were created here, and that the source's cursors of the same names have replaced within the
+	// last day. At most the last 64.
 	ReplacedCursors []*ReplacedCursor `protobuf:"bytes,34,rep,name=replaced_cursors,json=replacedCursors,proto3" json:"replaced_cursors,omitempty"`
-	// The bound that a forced promotion or a new peer has suspended, so that `max_loss_ms` is 0. It applies again when the
-	// mirror has caught up. 0: none. Absent below format level 15, where such a bound stays off.
+	// The bound that a forced promotion or a new peer has suspended, so that `max_loss_ms` is 0. It applies again when
+	// the mirror has caught up. 0: none.
 	SuspendedMaxLossMs *uint64 `protobuf:"varint,40,opt,name=suspended_max_loss_ms,json=suspendedMaxLossMs,proto3,oneof" json:"suspended_max_loss_ms,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -4544,7 +4549,7 @@ type JoinResponse struct {
 	Administrators []string `protobuf:"bytes,7,rep,name=administrators,proto3" json:"administrators,omitempty"`
 	// The revocation lists in tls.crl, as PEM. Empty: there are none.
 	Revoked string `protobuf:"bytes,8,opt,name=revoked,proto3" json:"revoked,omitempty"`
-	// One for each of the request's. Nodes before 0.10.0 send none.
+	// One for each of the request's.
 	Services      []*ServiceCertificate `protobuf:"bytes,9,rep,name=services,proto3" json:"services,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6416,7 +6421,7 @@ type DiskStatus struct {
 	Durability string `protobuf:"bytes,5,opt,name=durability,proto3" json:"durability,omitempty"`
 	// Size of the file system. 0 if it can't be determined.
 	TotalBytes uint64 `protobuf:"varint,6,opt,name=total_bytes,json=totalBytes,proto3" json:"total_bytes,omitempty"`
-	// The space to allow for the Raft log of each group on this node. Releases before 0.9.0 report 0.
+	// The space to allow for the Raft log of each group on this node.
 	LogBudgetPerGroupBytes uint64 `protobuf:"varint,7,opt,name=log_budget_per_group_bytes,json=logBudgetPerGroupBytes,proto3" json:"log_budget_per_group_bytes,omitempty"`
 	unknownFields          protoimpl.UnknownFields
 	sizeCache              protoimpl.SizeCache
@@ -7897,7 +7902,7 @@ type GetPlacementResponse struct {
 	Moves []*MoveStatus `protobuf:"bytes,4,rep,name=moves,proto3" json:"moves,omitempty"`
 	// For people: moves that were given up recently, and disks that no move can relieve.
 	Obstacles []string `protobuf:"bytes,5,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
-	// The moves among `obstacles`. Empty before release 0.10.0.
+	// The moves among `obstacles`.
 	Abandoned     []*AbandonedMove `protobuf:"bytes,6,rep,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9003,7 +9008,7 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x15ExplainAccessResponse\x12\x18\n" +
 	"\aallowed\x18\x01 \x01(\bR\aallowed\x12*\n" +
 	"\x04rule\x18\x02 \x01(\v2\x16.quorate.admin.v1.RuleR\x04rule\"\x0f\n" +
-	"\rWhoAmIRequest\"\xa5\x04\n" +
+	"\rWhoAmIRequest\"\xc8\x04\n" +
 	"\x0eWhoAmIResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12$\n" +
 	"\radministrator\x18\x02 \x01(\bR\radministrator\x12\x1d\n" +
@@ -9019,7 +9024,8 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	" \x01(\tR\asubject\x12\x16\n" +
 	"\x06voters\x18\v \x01(\rR\x06voters\x12=\n" +
 	"\vended_links\x18\x14 \x03(\v2\x1c.quorate.admin.v1.LinkStatusR\n" +
-	"endedLinksB\x10\n" +
+	"endedLinks\x12!\n" +
+	"\fformat_level\x18\x15 \x01(\rR\vformatLevelB\x10\n" +
 	"\x0e_expires_in_ms\"\xd6\x01\n" +
 	"\fCallerQuotas\x12'\n" +
 	"\rappends_per_s\x18\x01 \x01(\x04H\x00R\vappendsPerS\x88\x01\x01\x12#\n" +

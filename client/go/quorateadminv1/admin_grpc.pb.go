@@ -74,14 +74,13 @@ type AdminServiceClient interface {
 	// Drains any member, as Drain does. Works even if clients can't reach that member.
 	DrainMember(ctx context.Context, in *DrainMemberRequest, opts ...grpc.CallOption) (*DrainResponse, error)
 	// Used between nodes: decides whether a node can be drained, and records that in the members list of group 0. Leader
-	// of group 0 only. Requires format level 8.
+	// of group 0 only.
 	RecordDrain(ctx context.Context, in *RecordDrainRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Used between nodes: reserves an id that was never used, and records that in the members list of group 0. Leader of
 	// group 0 only.
 	ReserveNodeId(ctx context.Context, in *ReserveNodeIdRequest, opts ...grpc.CallOption) (*ReserveNodeIdResponse, error)
 	// Sets the preferred zones for the leaders of all groups. A leader elsewhere hands over to a voter there after a few
-	// seconds, unless a voter is down or lagging. Elections ignore zones. Leader of group 0 only. Requires format level
-	// 5.
+	// seconds, unless a voter is down or lagging. Elections ignore zones. Leader of group 0 only.
 	PreferLeaders(ctx context.Context, in *PreferLeadersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Adds a node to a group as a learner: it receives everything, but has no vote. Leader only.
 	//
@@ -95,33 +94,32 @@ type AdminServiceClient interface {
 	ChangeMembers(ctx context.Context, in *ChangeMembersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Adds, removes or replaces nodes in all groups. It records their goals in one entry of group 0, and the cluster then
 	// changes the groups in the background. A later goal replaces an earlier one, and an AddLearner or ChangeMembers that
-	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. Requires format level 15. With placement,
-	// the goals become duties in the map, and GetPlacement reports the progress.
+	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. With placement, the goals become duties in
+	// the map, and GetPlacement reports the progress.
 	SetMemberGoals(ctx context.Context, in *SetMemberGoalsRequest, opts ...grpc.CallOption) (*MembersResponse, error)
 	// Reports the goals that are not reached yet, and what each waits for. Leader of group 0 only.
 	GetMemberGoals(ctx context.Context, in *GetMemberGoalsRequest, opts ...grpc.CallOption) (*GetMemberGoalsResponse, error)
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(ctx context.Context, in *RaiseLevelRequest, opts ...grpc.CallOption) (*RaiseLevelResponse, error)
-	// Lets a group's clock jump to the time on which the nodes agree, although that is more than 35 days ahead. Dates can't
-	// be taken back. Leader only. Requires format level 15.
+	// Lets a group's clock jump to the time on which the nodes agree, although that is more than 35 days ahead. Dates
+	// can't be taken back. Leader only.
 	AcceptTime(ctx context.Context, in *AcceptTimeRequest, opts ...grpc.CallOption) (*AcceptTimeResponse, error)
 	// Reports what the next splits would do, and what stands in their way. Changes nothing.
 	PlanSplits(ctx context.Context, in *PlanSplitsRequest, opts ...grpc.CallOption) (*PlanSplitsResponse, error)
 	// Adds a group, which takes over about half of the logs of its parent. Returns when the new group has committed an
-	// entry. Safe to repeat. Leader of the parent only; PlanSplits names the parent. Requires format level 13, and every
-	// member has to be up.
+	// entry. Safe to repeat. Leader of the parent only; PlanSplits names the parent. Every member has to be up.
 	SplitGroup(ctx context.Context, in *SplitGroupRequest, opts ...grpc.CallOption) (*SplitGroupResponse, error)
 	// Reports where the replicas are, and the reason, progress and obstacle of each move. Leader of group 0 only.
 	GetPlacement(ctx context.Context, in *GetPlacementRequest, opts ...grpc.CallOption) (*GetPlacementResponse, error)
 	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
 	ChangePlacement(ctx context.Context, in *ChangePlacementRequest, opts ...grpc.CallOption) (*ChangePlacementResponse, error)
 	// Forks a group that has lost its majority, which may lose acknowledged records. It writes one entry in group 0, and
-	// the rest follows in the background. Safe to repeat. Leader of group 0 only. Requires placement and format level 15.
+	// the rest follows in the background. Safe to repeat. Leader of group 0 only. Requires placement.
 	RestoreGroup(ctx context.Context, in *RestoreGroupRequest, opts ...grpc.CallOption) (*RestoreGroupResponse, error)
 	// Replaces one batch that has no intact copy by empty records with the header quorate-lost. Refused with CONFLICT if a
-	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's group
-	// only. Needs `operate`, and `trim` on the log. Requires format level 15.
+	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's
+	// group only. Needs `operate`, and `trim` on the log.
 	GiveUpRecords(ctx context.Context, in *GiveUpRecordsRequest, opts ...grpc.CallOption) (*GiveUpRecordsResponse, error)
 	// Builds a snapshot of a group on this node, and returns when it is done.
 	TriggerSnapshot(ctx context.Context, in *TriggerSnapshotRequest, opts ...grpc.CallOption) (*TriggerSnapshotResponse, error)
@@ -146,8 +144,8 @@ type AdminServiceClient interface {
 	// Returns the caller's own principal. It needs no permission. A principal with the action `delegate` can name another
 	// one in the header `quorate-acting-for` of this call, and of calls about logs, which are then that principal's.
 	WhoAmI(ctx context.Context, in *WhoAmIRequest, opts ...grpc.CallOption) (*WhoAmIResponse, error)
-	// Tells this node that a gateway, an archiver or a mirror runs, so that Status lists it. The node keeps that in memory,
-	// for an hour after the last report. Every principal may call it. Releases before 0.9.0 don't have it.
+	// Tells this node that a gateway, an archiver or a mirror runs, so that Status lists it. The node keeps that in
+	// memory, for an hour after the last report. Every principal may call it.
 	ReportService(ctx context.Context, in *ReportServiceRequest, opts ...grpc.CallOption) (*ReportServiceResponse, error)
 	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
 	// all groups, and becomes a voter once it has caught up.
@@ -494,14 +492,13 @@ type AdminServiceServer interface {
 	// Drains any member, as Drain does. Works even if clients can't reach that member.
 	DrainMember(context.Context, *DrainMemberRequest) (*DrainResponse, error)
 	// Used between nodes: decides whether a node can be drained, and records that in the members list of group 0. Leader
-	// of group 0 only. Requires format level 8.
+	// of group 0 only.
 	RecordDrain(context.Context, *RecordDrainRequest) (*MembersResponse, error)
 	// Used between nodes: reserves an id that was never used, and records that in the members list of group 0. Leader of
 	// group 0 only.
 	ReserveNodeId(context.Context, *ReserveNodeIdRequest) (*ReserveNodeIdResponse, error)
 	// Sets the preferred zones for the leaders of all groups. A leader elsewhere hands over to a voter there after a few
-	// seconds, unless a voter is down or lagging. Elections ignore zones. Leader of group 0 only. Requires format level
-	// 5.
+	// seconds, unless a voter is down or lagging. Elections ignore zones. Leader of group 0 only.
 	PreferLeaders(context.Context, *PreferLeadersRequest) (*MembersResponse, error)
 	// Adds a node to a group as a learner: it receives everything, but has no vote. Leader only.
 	//
@@ -515,33 +512,32 @@ type AdminServiceServer interface {
 	ChangeMembers(context.Context, *ChangeMembersRequest) (*MembersResponse, error)
 	// Adds, removes or replaces nodes in all groups. It records their goals in one entry of group 0, and the cluster then
 	// changes the groups in the background. A later goal replaces an earlier one, and an AddLearner or ChangeMembers that
-	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. Requires format level 15. With placement,
-	// the goals become duties in the map, and GetPlacement reports the progress.
+	// contradicts a goal withdraws it. Safe to repeat. Leader of group 0 only. With placement, the goals become duties in
+	// the map, and GetPlacement reports the progress.
 	SetMemberGoals(context.Context, *SetMemberGoalsRequest) (*MembersResponse, error)
 	// Reports the goals that are not reached yet, and what each waits for. Leader of group 0 only.
 	GetMemberGoals(context.Context, *GetMemberGoalsRequest) (*GetMemberGoalsResponse, error)
 	// Raises a group's format level to the highest that every member supports, even if a member has the
 	// setting upgrade.hold. The level can't be lowered again. Leader only.
 	RaiseLevel(context.Context, *RaiseLevelRequest) (*RaiseLevelResponse, error)
-	// Lets a group's clock jump to the time on which the nodes agree, although that is more than 35 days ahead. Dates can't
-	// be taken back. Leader only. Requires format level 15.
+	// Lets a group's clock jump to the time on which the nodes agree, although that is more than 35 days ahead. Dates
+	// can't be taken back. Leader only.
 	AcceptTime(context.Context, *AcceptTimeRequest) (*AcceptTimeResponse, error)
 	// Reports what the next splits would do, and what stands in their way. Changes nothing.
 	PlanSplits(context.Context, *PlanSplitsRequest) (*PlanSplitsResponse, error)
 	// Adds a group, which takes over about half of the logs of its parent. Returns when the new group has committed an
-	// entry. Safe to repeat. Leader of the parent only; PlanSplits names the parent. Requires format level 13, and every
-	// member has to be up.
+	// entry. Safe to repeat. Leader of the parent only; PlanSplits names the parent. Every member has to be up.
 	SplitGroup(context.Context, *SplitGroupRequest) (*SplitGroupResponse, error)
 	// Reports where the replicas are, and the reason, progress and obstacle of each move. Leader of group 0 only.
 	GetPlacement(context.Context, *GetPlacementRequest) (*GetPlacementResponse, error)
 	// Records a change. The moves that result from it follow in the background. Safe to repeat. Leader of group 0 only.
 	ChangePlacement(context.Context, *ChangePlacementRequest) (*ChangePlacementResponse, error)
 	// Forks a group that has lost its majority, which may lose acknowledged records. It writes one entry in group 0, and
-	// the rest follows in the background. Safe to repeat. Leader of group 0 only. Requires placement and format level 15.
+	// the rest follows in the background. Safe to repeat. Leader of group 0 only. Requires placement.
 	RestoreGroup(context.Context, *RestoreGroupRequest) (*RestoreGroupResponse, error)
 	// Replaces one batch that has no intact copy by empty records with the header quorate-lost. Refused with CONFLICT if a
-	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's group
-	// only. Needs `operate`, and `trim` on the log. Requires format level 15.
+	// replica or the archive has a copy, and with UNAVAILABLE while one may have. Safe to repeat. Leader of the log's
+	// group only. Needs `operate`, and `trim` on the log.
 	GiveUpRecords(context.Context, *GiveUpRecordsRequest) (*GiveUpRecordsResponse, error)
 	// Builds a snapshot of a group on this node, and returns when it is done.
 	TriggerSnapshot(context.Context, *TriggerSnapshotRequest) (*TriggerSnapshotResponse, error)
@@ -566,8 +562,8 @@ type AdminServiceServer interface {
 	// Returns the caller's own principal. It needs no permission. A principal with the action `delegate` can name another
 	// one in the header `quorate-acting-for` of this call, and of calls about logs, which are then that principal's.
 	WhoAmI(context.Context, *WhoAmIRequest) (*WhoAmIResponse, error)
-	// Tells this node that a gateway, an archiver or a mirror runs, so that Status lists it. The node keeps that in memory,
-	// for an hour after the last report. Every principal may call it. Releases before 0.9.0 don't have it.
+	// Tells this node that a gateway, an archiver or a mirror runs, so that Status lists it. The node keeps that in
+	// memory, for an hour after the last report. Every principal may call it.
 	ReportService(context.Context, *ReportServiceRequest) (*ReportServiceResponse, error)
 	// Gives a new node an id and a certificate, and tells it what its configuration needs. The new node is then added to
 	// all groups, and becomes a voter once it has caught up.

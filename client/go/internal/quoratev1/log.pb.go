@@ -693,7 +693,8 @@ const (
 	// The log does not know the producer, and the sequence is above 0. Either the producer is new, or the
 	// log has forgotten it.
 	ErrorKind_ERROR_KIND_PRODUCER_UNKNOWN ErrorKind = 11
-	// The log remembers as many producers as it can and may not forget one. Only at format level 1.
+	// The log remembers as many producers as it can and may not forget one. No node sends this: only entries of format
+	// level 1 have that outcome.
 	ErrorKind_ERROR_KIND_TOO_MANY_PRODUCERS ErrorKind = 12
 	// The offset was trimmed. `start_offset` is the first one that can be read.
 	ErrorKind_ERROR_KIND_TRIMMED ErrorKind = 13
@@ -1016,18 +1017,16 @@ type Record struct {
 	// What the record is about, for example the id of an order.
 	Key     []byte    `protobuf:"bytes,2,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	Headers []*Header `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
-	// Marks the key as deleted, for readers that keep only the newest record of each key. Such a record
-	// has a key and no value. The log itself keeps all records of a key. Requires format level 2.
+	// Marks the key as deleted, for readers that keep only the newest record of each key. Such a record has a key and no
+	// value. The log itself keeps all records of a key.
 	Deleted bool `protobuf:"varint,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	// The writer's time for the record, for example when the event happened. Retention ignores it. Requires format level
-	// 12.
+	// The writer's time for the record, for example when the event happened. Retention ignores it.
 	TimestampMs *int64 `protobuf:"zigzag64,5,opt,name=timestamp_ms,json=timestampMs,proto3,oneof" json:"timestamp_ms,omitempty"`
 	// The value is null rather than empty, for protocols that tell the two apart. Only without a key and a value: a key
-	// with a null value is `deleted`. Requires format level 12.
+	// with a null value is `deleted`.
 	NullValue bool `protobuf:"varint,6,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	// Only in a table, and not with `deleted`: the row expires this long after the timestamp of its batch. The cluster
-	// then appends a deletion. 0: never. Absent: TableLimits.default_ttl_ms applies. Requires format level 14. Releases
-	// before 0.9.0 refuse it in AppendPart.batch, but can't see it in AppendPart.records.
+	// then appends a deletion. 0: never. Absent: TableLimits.default_ttl_ms applies.
 	TtlMs         *uint64 `protobuf:"varint,7,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1117,7 +1116,7 @@ type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Value []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
-	// The value is null rather than empty. Only without a value. Requires format level 12.
+	// The value is null rather than empty. Only without a value.
 	NullValue     bool `protobuf:"varint,3,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1227,7 +1226,7 @@ type Producer struct {
 	Id []byte `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// 0 for the producer's first batch in the log, and one more for each further batch.
 	Sequence uint64 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// Present: `sequence` counts records, as in Kafka. Releases before 0.8.0 ignore this. Requires format level 12.
+	// Present: `sequence` counts records, as in Kafka.
 	CountsRecords *RecordSequence `protobuf:"bytes,3,opt,name=counts_records,json=countsRecords,proto3" json:"counts_records,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1357,12 +1356,12 @@ type AppendConditions struct {
 	// Must be the log's incarnation. Otherwise LOG_RECREATED. Guards against a log that was deleted and
 	// created again in the meantime.
 	Incarnation *uint64 `protobuf:"varint,4,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// The log must be a table. Otherwise INVALID. Releases before 0.8.0 ignore this and `keys`, and have no tables.
+	// The log must be a table. Otherwise INVALID.
 	Table bool `protobuf:"varint,5,opt,name=table,proto3" json:"table,omitempty"`
 	// At most 64, each for another key. They imply `table`, and need the permission `read` too. Otherwise KEY_MISMATCH.
 	Keys []*KeyCondition `protobuf:"bytes,6,rep,name=keys,proto3" json:"keys,omitempty"`
 	// The caller means the whole topic of this name. If the log is partition 0 of several, the append is refused with
-	// INVALID and the reason PARTITIONED. Ignored below format level 15.
+	// INVALID and the reason PARTITIONED.
 	SolePartition bool `protobuf:"varint,7,opt,name=sole_partition,json=solePartition,proto3" json:"sole_partition,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1451,8 +1450,7 @@ func (x *AppendConditions) GetSolePartition() bool {
 type KeyCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	// The offset of the key's row. Absent: the key must have no row. 2^64 - 1: it must have a row, at any
-	// offset; that requires format level 14.
+	// The offset of the key's row. Absent: the key must have no row. 2^64 - 1: it must have a row, at any offset.
 	Offset        *uint64 `protobuf:"varint,2,opt,name=offset,proto3,oneof" json:"offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1584,7 +1582,7 @@ type AppendPart struct {
 	// Plain records, for calls made by hand. The server serializes them.
 	Records    []*Record         `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty"`
 	Conditions *AppendConditions `protobuf:"bytes,5,opt,name=conditions,proto3" json:"conditions,omitempty"`
-	// Send this only on a connection that has answered with `accepts_packed`. Releases before 0.9.0 don't see it.
+	// Send this only on a connection that has answered with `accepts_packed`.
 	Packed *Packed `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
 	// The size of these records as a Kafka producer sent them, for Kafka's `retention.bytes`. Absent: the size of
 	// `packed.bytes` with PACKING_KAFKA, and otherwise that of the plain batch.
@@ -2055,7 +2053,7 @@ type AppendMultiRequest struct {
 	//
 	// A part with key conditions may have no records, if another part has some. It only checks its table, and needs only
 	// the permission `read`. Its producer is ignored, and its writer epoch is optional. In its answer, both offsets are
-	// the table's end. Requires format level 14.
+	// the table's end.
 	Parts []*AppendPart `protobuf:"bytes,1,rep,name=parts,proto3" json:"parts,omitempty"`
 	Ack   Ack           `protobuf:"varint,2,opt,name=ack,proto3,enum=quorate.v1.Ack" json:"ack,omitempty"`
 	// Done in the same step: if one of the claims is lost, nothing is appended. For logs of the same group.
@@ -2324,7 +2322,7 @@ type LogInfo struct {
 	// Absent: the log never had any.
 	Attributes *Attributes `protobuf:"bytes,19,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	// The incarnations that this one continues, oldest first; at most the last 32. A forced promotion, keeping a link's
-	// copies, and a restore each add one, from format level 14 on.
+	// copies, and a restore each add one.
 	Lineage []*Ancestor `protobuf:"bytes,20,rep,name=lineage,proto3" json:"lineage,omitempty"`
 	// Present in a topic's partition that has got compressed batches from Kafka's producers: the size of the stored
 	// batches as they were sent. Retention and holds then limit this size instead of `stored_bytes`.
@@ -2760,8 +2758,8 @@ type Retention struct {
 	OnFull OnFull `protobuf:"varint,4,opt,name=on_full,json=onFull,proto3,enum=quorate.v1.OnFull" json:"on_full,omitempty"`
 	// An empty log is deleted after this long without an append. A table is empty only if it has no rows either.
 	DeleteIdleMs *uint64 `protobuf:"varint,5,opt,name=delete_idle_ms,json=deleteIdleMs,proto3,oneof" json:"delete_idle_ms,omitempty"`
-	// Records are trimmed within seconds once every cursor of the log has acknowledged them and all earlier
-	// ones. A log without cursors loses nothing through this. Needs format level 8.
+	// Records are trimmed within seconds once every cursor of the log has acknowledged them and all earlier ones. A log
+	// without cursors loses nothing through this.
 	TrimAcknowledged bool `protobuf:"varint,6,opt,name=trim_acknowledged,json=trimAcknowledged,proto3" json:"trim_acknowledged,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -2900,12 +2898,12 @@ type CreateLogRequest struct {
 	IfAbsent bool `protobuf:"varint,2,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"`
 	// Level for reads that don't name one. Ignored if the log exists.
 	ReadLevel *ReadLevel `protobuf:"bytes,3,opt,name=read_level,json=readLevel,proto3" json:"read_level,omitempty"`
-	// The log's retention limits. Ignored if the log exists. Requires format level 4.
+	// The log's retention limits. Ignored if the log exists.
 	Retention *Retention `protobuf:"bytes,4,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Present: the log is a table, for its whole life. Every record needs a key of at most 4 KiB. With `if_absent`, an
-	// existing log that is no table is refused with LOG_EXISTS. Releases before 0.8.0 ignore this: check LogInfo.table.
+	// existing log that is no table is refused with LOG_EXISTS.
 	Table *TableLimits `protobuf:"bytes,5,opt,name=table,proto3" json:"table,omitempty"`
-	// Ignored if the log exists. Releases before 0.8.0 ignore this: check LogInfo.attributes. Requires format level 12.
+	// Ignored if the log exists.
 	Attributes    *Attributes `protobuf:"bytes,6,opt,name=attributes,proto3" json:"attributes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3166,14 +3164,12 @@ type ListLogsRequest struct {
 	// `next_page` of the previous page. Empty for the first page.
 	PageToken   string       `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	Consistency *Consistency `protobuf:"bytes,4,opt,name=consistency,proto3" json:"consistency,omitempty"`
-	// Leaves out the groups that don't answer in time, and names them in `missing_groups`. Otherwise
-	// the call needs every group. It fails in any case if no group answers. Releases before 0.9.0
-	// ignore this.
+	// Leaves out the groups that don't answer in time, and names them in `missing_groups`. Otherwise the call needs every
+	// group. It fails in any case if no group answers.
 	AllowPartial bool `protobuf:"varint,5,opt,name=allow_partial,json=allowPartial,proto3" json:"allow_partial,omitempty"`
 	// With `allow_partial`: `missing_groups` of the previous page. These groups are not asked again.
 	SkipGroups []uint32 `protobuf:"varint,6,rep,packed,name=skip_groups,json=skipGroups,proto3" json:"skip_groups,omitempty"`
 	// Also lists the logs that the caller may only append to, and so all that DescribeLog shows it.
-	// Releases before 0.9.0 ignore this.
 	IncludeAppendable bool `protobuf:"varint,7,opt,name=include_appendable,json=includeAppendable,proto3" json:"include_appendable,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -3269,7 +3265,7 @@ type ListLogsResponse struct {
 	// Only with `allow_partial`: the groups that may have matching logs, but are left out. Sorted.
 	MissingGroups []uint32 `protobuf:"varint,4,rep,packed,name=missing_groups,json=missingGroups,proto3" json:"missing_groups,omitempty"`
 	// These three determine the group of any log: the number of groups, how many of them were added by splits, and the
-	// group that has taken over the logs of group 0, if any. All are 0 before release 0.10.0.
+	// group that has taken over the logs of group 0, if any.
 	Groups        uint32 `protobuf:"varint,5,opt,name=groups,proto3" json:"groups,omitempty"`
 	Splits        uint32 `protobuf:"varint,6,opt,name=splits,proto3" json:"splits,omitempty"`
 	Heir          uint32 `protobuf:"varint,7,opt,name=heir,proto3" json:"heir,omitempty"`
@@ -4189,7 +4185,7 @@ type SetRetentionResponse struct {
 	// Position token, as in AppendResponse. Empty with `dry_run`.
 	Position []byte `protobuf:"bytes,3,opt,name=position,proto3" json:"position,omitempty"`
 	Stamp    *Stamp `protobuf:"bytes,4,opt,name=stamp,proto3" json:"stamp,omitempty"`
-	// Only with `dry_run`: what `first_kept_offset` would be if no cursor held records. Releases before 0.10.0 don't set it.
+	// Only with `dry_run`: what `first_kept_offset` would be if no cursor held records.
 	FirstKeptWithoutHolds *uint64 `protobuf:"varint,5,opt,name=first_kept_without_holds,json=firstKeptWithoutHolds,proto3,oneof" json:"first_kept_without_holds,omitempty"`
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
@@ -4433,10 +4429,10 @@ type ClaimRequest struct {
 	// Create the cursor if there is none. Otherwise CURSOR_NOT_FOUND.
 	Create *NewCursor `protobuf:"bytes,8,opt,name=create,proto3" json:"create,omitempty"`
 	// CURSOR_MODE_SHARED: maximum number of deliveries of a record. For its last delivery a record gets a claim of its
-	// own, so that another record can't make it fail. 0: no limit. Ignored below format level 6.
+	// own, so that another record can't make it fail. 0: no limit.
 	MaxDeliveries uint32 `protobuf:"varint,9,opt,name=max_deliveries,json=maxDeliveries,proto3" json:"max_deliveries,omitempty"`
 	// CURSOR_MODE_ORDERED: the worker reads with ReadRequest.compacted. The cursor then misses no compacted record, and a
-	// new one that begins at the oldest record begins at ReadHeader.rows_from. Ignored below format level 15.
+	// new one that begins at the oldest record begins at ReadHeader.rows_from.
 	Compacted     bool `protobuf:"varint,10,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4566,7 +4562,7 @@ type ClaimResponse struct {
 	Position []byte `protobuf:"bytes,9,opt,name=position,proto3" json:"position,omitempty"`
 	Stamp    *Stamp `protobuf:"bytes,10,opt,name=stamp,proto3" json:"stamp,omitempty"`
 	// This worker gets nothing although there are new records, because the shared cursor is at one of its limits.
-	// `next_offset` is then the log's end. Nodes before 0.10.0 don't set it.
+	// `next_offset` is then the log's end.
 	Full bool `protobuf:"varint,11,opt,name=full,proto3" json:"full,omitempty"`
 	// The group accepts Acknowledgement.untried.
 	TakesUntried bool `protobuf:"varint,12,opt,name=takes_untried,json=takesUntried,proto3" json:"takes_untried,omitempty"`
@@ -4902,16 +4898,14 @@ type Acknowledgement struct {
 	// Kept with the cursor and returned with each claim: for example a position in another source, such as a
 	// file or a database. At most 4 KiB. Absent: it stays as it is.
 	State []byte `protobuf:"bytes,10,opt,name=state,proto3,oneof" json:"state,omitempty"`
-	// The worker has not tried the records from this offset on, so this claim does not count as a delivery of
-	// them. Only in Acknowledge, with `release` and without `done`, `back`, `delay_ms` and `state`. Ignored
-	// below format level 6.
+	// The worker has not tried the records from this offset on, so this claim does not count as a delivery of them. Only
+	// in Acknowledge, with `release` and without `done`, `back`, `delay_ms` and `state`.
 	UntriedFrom *uint64 `protobuf:"varint,11,opt,name=untried_from,json=untriedFrom,proto3,oneof" json:"untried_from,omitempty"`
-	// The records in `done` are moved to this log as dead letters, and the cursor counts them. AppendMulti needs a
-	// part for that log, and ignores this below format level 8. In Acknowledge, the worker has appended them already;
-	// it is ignored below format level 14, and refused before version 0.9.0.
+	// The records in `done` are moved to this log as dead letters, and the cursor counts them. AppendMulti needs a part
+	// for that log. In Acknowledge, the worker has appended them already.
 	DeadLetterLog string `protobuf:"bytes,12,opt,name=dead_letter_log,json=deadLetterLog,proto3" json:"dead_letter_log,omitempty"`
 	// This claim does not count as a delivery of the records in `back`: they were not begun, or are postponed. Only in
-	// Acknowledge, and without `dead_letter_log`. Requires format level 15; see ClaimResponse.takes_untried.
+	// Acknowledge, and without `dead_letter_log`.
 	Untried       bool `protobuf:"varint,13,opt,name=untried,proto3" json:"untried,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5573,7 +5567,7 @@ type CursorInfo struct {
 	// The last CommitCursor. Absent if there was none. If SetCursor or a worker has moved the cursor since, its offset is
 	// the cursor's.
 	Commit *CursorCommit `protobuf:"bytes,13,opt,name=commit,proto3" json:"commit,omitempty"`
-	// `behind_records` by state, as of the group's last entry. Nodes before 0.10.0 don't set it.
+	// `behind_records` by state, as of the group's last entry.
 	Jobs          *CursorJobs `protobuf:"bytes,14,opt,name=jobs,proto3" json:"jobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5986,7 +5980,7 @@ type CommitCursorRequest struct {
 	// Replaces CursorInfo.state. At most 4 KiB.
 	State []byte `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	// Set by a Kafka gateway for the offset of a transaction whose commit is decided. If the caller has `delegate`, the
-	// commit then needs no other permission, and is refused only in favour of a later one. Ignored below format level 15.
+	// commit then needs no other permission, and is refused only in favour of a later one.
 	Decided       *DecidedCommit `protobuf:"bytes,6,opt,name=decided,proto3" json:"decided,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6560,8 +6554,7 @@ type Consistency struct {
 	// version, cluster and group number, and the header gives their number.
 	AtLeast [][]byte `protobuf:"bytes,3,rep,name=at_least,json=atLeast,proto3" json:"at_least,omitempty"`
 	OnUnmet OnUnmet  `protobuf:"varint,4,opt,name=on_unmet,json=onUnmet,proto3,enum=quorate.v1.OnUnmet" json:"on_unmet,omitempty"`
-	// The answer includes the log up to here, whatever the level. Ignored by ListLogs, and by releases before 0.8.0:
-	// compare it with the answer's header.
+	// The answer includes the log up to here, whatever the level. Ignored by ListLogs.
 	Bookmark      *Bookmark `protobuf:"bytes,5,opt,name=bookmark,proto3" json:"bookmark,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6802,16 +6795,15 @@ type ReadHeader struct {
 	// addresses of the replicas. Asking one of them saves a hop. `zone` and `drained` are those of the relay.
 	Replicas []string `protobuf:"bytes,20,rep,name=replicas,proto3" json:"replicas,omitempty"`
 	// Only for a table: a scan by offset has the compacted records from this offset to `start_offset`. It is
-	// Cleanup.first_offset, or 0. Nodes before 0.9.0 don't set it.
+	// Cleanup.first_offset, or 0.
 	RowsFrom *uint64 `protobuf:"varint,21,opt,name=rows_from,json=rowsFrom,proto3,oneof" json:"rows_from,omitempty"`
 	// Only for a table, which stores its records uncompressed: Kafka's producers have saved at least a quarter of all its
 	// bytes by compression.
 	SentCompressed bool `protobuf:"varint,22,opt,name=sent_compressed,json=sentCompressed,proto3" json:"sent_compressed,omitempty"`
-	// The log is partition 0 of a topic with so many partitions, and the answer covers none of the others. Otherwise 0,
-	// and always 0 before release 0.10.0.
+	// The log is partition 0 of a topic with so many partitions, and the answer covers none of the others. Otherwise 0.
 	Partitions uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
 	// The read begins at the log's start, and leaves out compacted records of a topic. ReadRequest.compacted includes
-	// them. Releases before 0.10.0 don't set it.
+	// them.
 	SkipsCompacted bool `protobuf:"varint,24,opt,name=skips_compacted,json=skipsCompacted,proto3" json:"skips_compacted,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -7123,7 +7115,6 @@ type ReadFrom_Last struct {
 type ReadFrom_RecordTimestampMs struct {
 	// The first record whose own timestamp is this or a later one. Later records may have earlier timestamps. A record
 	// without one has that of its batch. An archive is not searched. If there is no such record, the end of the log.
-	// Releases before 0.8.0 take this for an absent `from`.
 	RecordTimestampMs int64 `protobuf:"zigzag64,4,opt,name=record_timestamp_ms,json=recordTimestampMs,proto3,oneof"`
 }
 
@@ -7152,7 +7143,7 @@ type ReadRequest struct {
 	// The packings that the caller can unpack. Other batches are sent plain. `max_bytes` counts plain bytes either way.
 	Packings []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
 	// A table can be read from ReadHeader.rows_from on. Below `start_offset`, the batches then have the records that
-	// compaction has kept, so offsets have gaps there. No effect on other logs. Releases before 0.10.0 ignore this.
+	// compaction has kept, so offsets have gaps there. No effect on other logs.
 	Compacted     bool `protobuf:"varint,9,opt,name=compacted,proto3" json:"compacted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7902,12 +7893,12 @@ type TailRequest struct {
 	// Only for tables. Present: the responses have `rows` and `filtered_to` instead of `batches`.
 	Filter *KeyFilter `protobuf:"bytes,6,opt,name=filter,proto3" json:"filter,omitempty"`
 	// Send no records. `filtered_to` in the responses is the log's end, so the caller learns when there is something to
-	// read. Trims don't end such a tail. Not together with `filter`. Releases before 0.8.0 ignore this.
+	// read. Trims don't end such a tail. Not together with `filter`.
 	OffsetsOnly bool `protobuf:"varint,7,opt,name=offsets_only,json=offsetsOnly,proto3" json:"offsets_only,omitempty"`
 	// As in ReadRequest.
 	Packings []Packing `protobuf:"varint,8,rep,packed,name=packings,proto3,enum=quorate.v1.Packing" json:"packings,omitempty"`
 	// Only in TailMany: a GroupProof may replace the headers while the log doesn't change. Nodes do that for linearizable
-	// tails with the default interval, except on a mirror's copy. Releases before 0.10.0 ignore this.
+	// tails with the default interval, except on a mirror's copy.
 	AcceptsProofs bool `protobuf:"varint,9,opt,name=accepts_proofs,json=acceptsProofs,proto3" json:"accepts_proofs,omitempty"`
 	// As in ReadRequest. Not together with `filter`.
 	Compacted     bool `protobuf:"varint,10,opt,name=compacted,proto3" json:"compacted,omitempty"`
@@ -8725,10 +8716,9 @@ type TableLimits struct {
 	// Deletions are remembered for this long after they were trimmed, for ScanTableRequest.from_offset. Absent: one day.
 	KeepDeletionsMs *uint64 `protobuf:"varint,2,opt,name=keep_deletions_ms,json=keepDeletionsMs,proto3,oneof" json:"keep_deletions_ms,omitempty"`
 	// Rows without Record.ttl_ms expire at this age, including those that were written before it was set. 0: none.
-	// Absent: none, but SetTableLimits keeps the current one. Requires format level 14. Releases before 0.9.0 ignore
-	// this: check the LogInfo of the answer.
+	// Absent: none, but SetTableLimits keeps the current one.
 	DefaultTtlMs *uint64 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
-	// Absent: CLEANUP_POLICY_COMPACT. Needs format level 14. SetTableLimits ignores it, and has a field of its own.
+	// Absent: CLEANUP_POLICY_COMPACT. SetTableLimits ignores it, and has a field of its own.
 	Cleanup *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	// The table is the schedule of a log, for its whole life: when a row is due, its record is appended to that log, in the
 	// step that deletes the row. The schedule of `jobs` is named `{jobs}-later`, and that of `{7}/jobs` `{7}/jobs-later`.
@@ -8742,8 +8732,7 @@ type TableLimits struct {
 	// while the log is missing, fenced or a table that compacts. DeleteLog of the log is refused while the schedule has rows,
 	// and otherwise deletes both.
 	//
-	// Only in CreateLog, which then needs `append` and `configure` on that log. Requires format level 15. Releases before
-	// 0.10.0 ignore this: check the LogInfo of the answer.
+	// Only in CreateLog, which then needs `append` and `configure` on that log.
 	Schedule      bool `protobuf:"varint,5,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9245,11 +9234,11 @@ type ScanTableRequest struct {
 	FromOffset *uint64 `protobuf:"varint,8,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
 	// Stop when the serialized records of the rows have reached this size. At least one row is sent. 0: no limit.
 	MaxBytes uint64 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
-	// Leave out values and headers. Releases before 0.9.0 send them.
+	// Leave out values and headers.
 	KeysOnly bool `protobuf:"varint,10,opt,name=keys_only,json=keysOnly,proto3" json:"keys_only,omitempty"`
 	// Send the same range from its last key to its first. Not together with `from_offset`.
 	Reverse bool `protobuf:"varint,11,opt,name=reverse,proto3" json:"reverse,omitempty"`
-	// With `from_offset`: stop at the log's start, and answer with `batch` instead of `rows`. Releases before 0.10.0 ignore this.
+	// With `from_offset`: stop at the log's start, and answer with `batch` instead of `rows`.
 	CompactedOnly bool `protobuf:"varint,12,opt,name=compacted_only,json=compactedOnly,proto3" json:"compacted_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9374,7 +9363,7 @@ type ScanTableResponse struct {
 	// Only in the first message.
 	Header *ReadHeader `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
 	Rows   []*Row      `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
-	// Only in the first message. Confirms `reverse`, which releases before 0.9.0 ignore.
+	// Only in the first message. Confirms `reverse`.
 	Reversed      bool      `protobuf:"varint,3,opt,name=reversed,proto3" json:"reversed,omitempty"`
 	Batch         *RowBatch `protobuf:"bytes,4,opt,name=batch,proto3" json:"batch,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -9693,10 +9682,9 @@ type SetTableLimitsRequest struct {
 	// Change the table only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// Makes the log a table if it is none. Its records then get their rows in the background. Of `limits`, only
-	// `keep_deletions_ms` counts. Needs format level 14; nodes before 0.9.0 ignore it.
+	// `keep_deletions_ms` counts.
 	Cleanup *CleanupChange `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
-	// Turns the expiry of rows on or off, also in an unfinished restore, and changes nothing else. Needs format level 15.
-	// Nodes before 0.10.0 ignore it and set `limits`, so pass the current ones.
+	// Turns the expiry of rows on or off, also in an unfinished restore, and changes nothing else.
 	Expiry        *bool `protobuf:"varint,5,opt,name=expiry,proto3,oneof" json:"expiry,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -9861,10 +9849,9 @@ type ErrorDetail struct {
 	// With KEY_MISMATCH: the first key whose condition failed, and the offset of its row, if it has one.
 	Key       []byte  `protobuf:"bytes,16,opt,name=key,proto3,oneof" json:"key,omitempty"`
 	KeyOffset *uint64 `protobuf:"varint,17,opt,name=key_offset,json=keyOffset,proto3,oneof" json:"key_offset,omitempty"`
-	// Set if a read needed the archive, and failed there. The node and its group are healthy. Releases before 0.9.0 say
-	// that only in the message.
+	// Set if a read needed the archive, and failed there. The node and its group are healthy.
 	ArchiveFailure ArchiveFailure `protobuf:"varint,18,opt,name=archive_failure,json=archiveFailure,proto3,enum=quorate.v1.ArchiveFailure" json:"archive_failure,omitempty"`
-	// Tells apart some errors of one kind. Releases before 0.10.0 say this and the next three only in the message.
+	// Tells apart some errors of one kind.
 	Reason ErrorReason `protobuf:"varint,19,opt,name=reason,proto3,enum=quorate.v1.ErrorReason" json:"reason,omitempty"`
 	// With MISSING_RULE: the principal, and a rule that would allow the call, such as "read:orders".
 	Principal string `protobuf:"bytes,20,opt,name=principal,proto3" json:"principal,omitempty"`

@@ -97,9 +97,9 @@ type LogServiceClient interface {
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
 	SetReadLevel(ctx context.Context, in *SetReadLevelRequest, opts ...grpc.CallOption) (*SetReadLevelResponse, error)
-	// Sets a log's retention limits, or previews what they would trim. Requires format level 4.
+	// Sets a log's retention limits, or previews what they would trim.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
-	// Replaces a log's attributes. Requires format level 12.
+	// Replaces a log's attributes.
 	SetAttributes(ctx context.Context, in *SetAttributesRequest, opts ...grpc.CallOption) (*SetAttributesResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and
@@ -121,7 +121,6 @@ type LogServiceClient interface {
 	AppendMulti(ctx context.Context, in *AppendMultiRequest, opts ...grpc.CallOption) (*AppendMultiResponse, error)
 	// Gives a worker records to work on. A cursor is a named position in a log. The records themselves
 	// don't come with the answer: read them from any replica, at least at the answer's `position`.
-	// Requires format level 5, like all calls about cursors.
 	Claim(ctx context.Context, in *ClaimRequest, opts ...grpc.CallOption) (*ClaimResponse, error)
 	// Acknowledges records, returns them for redelivery, or renews the lease. To append results in the same step, use
 	// AppendMultiRequest.acknowledgements.
@@ -133,16 +132,15 @@ type LogServiceClient interface {
 	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(ctx context.Context, in *DescribeCursorsRequest, opts ...grpc.CallOption) (*DescribeCursorsResponse, error)
 	// Lists the cursors of many logs, one page at a time. It leaves out the logs whose cursors DescribeCursors would not
-	// show the caller. Releases before 0.10.0 lack this call.
+	// show the caller.
 	ListCursors(ctx context.Context, in *ListCursorsRequest, opts ...grpc.CallOption) (*ListCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(ctx context.Context, in *SetCursorRequest, opts ...grpc.CallOption) (*SetCursorResponse, error)
 	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
-	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor. Requires
-	// format level 12.
+	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor.
 	CommitCursor(ctx context.Context, in *CommitCursorRequest, opts ...grpc.CallOption) (*CommitCursorResponse, error)
-	// Deletes a cursor. Its workers lose their claims. From format level 14 on, the permission `append` is enough for
-	// cursors whose names begin with "_progress.txn.".
+	// Deletes a cursor. Its workers lose their claims. The permission `append` is enough for cursors whose names begin
+	// with "_progress.txn.".
 	DeleteCursor(ctx context.Context, in *DeleteCursorRequest, opts ...grpc.CallOption) (*DeleteCursorResponse, error)
 	// Reads up to the current end of the log. The first message always has a header.
 	Read(ctx context.Context, in *ReadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ReadResponse], error)
@@ -155,10 +153,10 @@ type LogServiceClient interface {
 	// Carries many tails on one stream. Each has the permissions, consistency, messages and errors of a Tail call. Records
 	// that are applied together share a message, and tails with the same header interval get their headers together. A
 	// trim causes an additional header. The stream ends with OK after the caller's last request and the end of the last
-	// tail. Releases before 0.9.0 lack this call.
+	// tail.
 	TailMany(ctx context.Context, opts ...grpc.CallOption) (grpc.BidiStreamingClient[TailManyRequest, TailManyResponse], error)
 	// Returns the rows of up to 1000 keys, all from one state. A table is a log that also keeps the latest record of each
-	// key, as a row. Tables require format level 11. Calls about tables fail with INVALID on other logs.
+	// key, as a row. Calls about tables fail with INVALID on other logs.
 	GetKeys(ctx context.Context, in *GetKeysRequest, opts ...grpc.CallOption) (*GetKeysResponse, error)
 	// Returns the rows of a range of keys, all from one state. The first message has a header, whose `next_offset` is
 	// where a Tail continues. A scan that is still open after five minutes ends with DEADLINE.
@@ -166,7 +164,7 @@ type LogServiceClient interface {
 	// Replaces a table's limits.
 	SetTableLimits(ctx context.Context, in *SetTableLimitsRequest, opts ...grpc.CallOption) (*SetTableLimitsResponse, error)
 	// Deletes rows by the prefix of their keys, and appends a deletion for each. One call is one atomic step over at most
-	// 1000 keys. Needs the permissions `append` and `read`. Requires format level 14.
+	// 1000 keys. Needs the permissions `append` and `read`.
 	DeleteRows(ctx context.Context, in *DeleteRowsRequest, opts ...grpc.CallOption) (*DeleteRowsResponse, error)
 }
 
@@ -529,9 +527,9 @@ type LogServiceServer interface {
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
 	SetReadLevel(context.Context, *SetReadLevelRequest) (*SetReadLevelResponse, error)
-	// Sets a log's retention limits, or previews what they would trim. Requires format level 4.
+	// Sets a log's retention limits, or previews what they would trim.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
-	// Replaces a log's attributes. Requires format level 12.
+	// Replaces a log's attributes.
 	SetAttributes(context.Context, *SetAttributesRequest) (*SetAttributesResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and
@@ -553,7 +551,6 @@ type LogServiceServer interface {
 	AppendMulti(context.Context, *AppendMultiRequest) (*AppendMultiResponse, error)
 	// Gives a worker records to work on. A cursor is a named position in a log. The records themselves
 	// don't come with the answer: read them from any replica, at least at the answer's `position`.
-	// Requires format level 5, like all calls about cursors.
 	Claim(context.Context, *ClaimRequest) (*ClaimResponse, error)
 	// Acknowledges records, returns them for redelivery, or renews the lease. To append results in the same step, use
 	// AppendMultiRequest.acknowledgements.
@@ -565,16 +562,15 @@ type LogServiceServer interface {
 	// Lists a log's cursors with their offsets, lag and claims.
 	DescribeCursors(context.Context, *DescribeCursorsRequest) (*DescribeCursorsResponse, error)
 	// Lists the cursors of many logs, one page at a time. It leaves out the logs whose cursors DescribeCursors would not
-	// show the caller. Releases before 0.10.0 lack this call.
+	// show the caller.
 	ListCursors(context.Context, *ListCursorsRequest) (*ListCursorsResponse, error)
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(context.Context, *SetCursorRequest) (*SetCursorResponse, error)
 	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
-	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor. Requires
-	// format level 12.
+	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor.
 	CommitCursor(context.Context, *CommitCursorRequest) (*CommitCursorResponse, error)
-	// Deletes a cursor. Its workers lose their claims. From format level 14 on, the permission `append` is enough for
-	// cursors whose names begin with "_progress.txn.".
+	// Deletes a cursor. Its workers lose their claims. The permission `append` is enough for cursors whose names begin
+	// with "_progress.txn.".
 	DeleteCursor(context.Context, *DeleteCursorRequest) (*DeleteCursorResponse, error)
 	// Reads up to the current end of the log. The first message always has a header.
 	Read(*ReadRequest, grpc.ServerStreamingServer[ReadResponse]) error
@@ -587,10 +583,10 @@ type LogServiceServer interface {
 	// Carries many tails on one stream. Each has the permissions, consistency, messages and errors of a Tail call. Records
 	// that are applied together share a message, and tails with the same header interval get their headers together. A
 	// trim causes an additional header. The stream ends with OK after the caller's last request and the end of the last
-	// tail. Releases before 0.9.0 lack this call.
+	// tail.
 	TailMany(grpc.BidiStreamingServer[TailManyRequest, TailManyResponse]) error
 	// Returns the rows of up to 1000 keys, all from one state. A table is a log that also keeps the latest record of each
-	// key, as a row. Tables require format level 11. Calls about tables fail with INVALID on other logs.
+	// key, as a row. Calls about tables fail with INVALID on other logs.
 	GetKeys(context.Context, *GetKeysRequest) (*GetKeysResponse, error)
 	// Returns the rows of a range of keys, all from one state. The first message has a header, whose `next_offset` is
 	// where a Tail continues. A scan that is still open after five minutes ends with DEADLINE.
@@ -598,7 +594,7 @@ type LogServiceServer interface {
 	// Replaces a table's limits.
 	SetTableLimits(context.Context, *SetTableLimitsRequest) (*SetTableLimitsResponse, error)
 	// Deletes rows by the prefix of their keys, and appends a deletion for each. One call is one atomic step over at most
-	// 1000 keys. Needs the permissions `append` and `read`. Requires format level 14.
+	// 1000 keys. Needs the permissions `append` and `read`.
 	DeleteRows(context.Context, *DeleteRowsRequest) (*DeleteRowsResponse, error)
 	mustEmbedUnimplementedLogServiceServer()
 }
