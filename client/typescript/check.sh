@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Tests the TypeScript client. With QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests
 # with a real gateway and three real nodes. With --browser, it also tests in Chromium, and all ways to install.
-# With --lint, it only lints the client.
+# With --without-nodes, it runs only the tests that need no node. With --lint, it only lints the client.
 set -euo pipefail
 if [[ -n ${QUORATE_BIN_DIR:-} ]]; then QUORATE_BIN_DIR=$(cd "$QUORATE_BIN_DIR" && pwd); fi
 cd "$(dirname "${BASH_SOURCE[0]}")"
@@ -34,7 +34,12 @@ title 'npm install'
 if [[ ${1:-} == --browser ]]; then ./install-check.sh --all; else ./install-check.sh; fi
 
 title 'tests'
-[[ -n ${QUORATE_BIN_DIR:-} ]] || skipped typescript-nodes 'QUORATE_BIN_DIR is not set'
+if [[ ${1:-} == --without-nodes ]]; then
+  # Every test with nodes finds their programs through this variable, and is left out without it.
+  unset QUORATE_BIN_DIR
+elif [[ -z ${QUORATE_BIN_DIR:-} ]]; then
+  skipped typescript-nodes 'QUORATE_BIN_DIR is not set'
+fi
 if [[ ${1:-} == --browser ]]; then
   if ../../cluster/chromium.sh --find >/dev/null || apt_install chromium:chromium; then
     export QUORATE_TEST_BROWSER=1

@@ -1,6 +1,7 @@
 import { randomId } from "./append.js";
 import { checkFields } from "./checks.js";
 import { type CursorMode, cursorPath, type Place } from "./cursors.js";
+import { failure } from "./errors.js";
 import { callJson, type Request, type Transport } from "./http.js";
 import { type Content, content, decode, field, type LogRecord, type WireRecord } from "./records.js";
 import { camel } from "./spelling.js";
@@ -77,10 +78,8 @@ export interface Claimed {
   missed: Missed | null;
   /** The records that this call has moved. */
   deadLetters: DeadLetter[];
-  /** The shared cursor is at one of its limits, and hands out no new records. Gateways before 0.10.0 omit it. */
-  full?: boolean;
-  /** The cluster accepts {@link Acknowledgement.untried}. Gateways before 0.10.0 omit it. */
-  takesUntried?: boolean;
+  /** The shared cursor is at one of its limits, and hands out no new records. */
+  full: boolean;
 }
 
 /** What a worker reports about a claim. */
@@ -101,7 +100,7 @@ export interface Acknowledgement {
   state?: Content;
   /** Only with `release` alone: this claim does not count as a delivery of the records from this offset on. */
   untriedFrom?: number;
-  /** The records in `back` don't use an attempt. It needs {@link Claimed.takesUntried}, and can't be part of an append. */
+  /** The records in `back` don't use an attempt. It can't be part of an append. */
   untried?: boolean;
 }
 
@@ -109,6 +108,8 @@ interface Answer {
   records: (WireRecord & { deliveries: number })[];
   state?: string;
   state_base64?: string;
+  claim: number | null;
+  takes_untried?: boolean;
 }
 
 export async function claim(transport: Transport, log: string, cursor: string, options: ClaimOptions): Promise<Claimed> {
@@ -122,7 +123,7 @@ export async function claim(transport: Transport, log: string, cursor: string, o
     checkFields("deadLetter", deadLetter, ["log", "attempts", "check"]);
   }
   const request = { ...post(log, cursor, "claims"), waitMs: waitMs ?? 0, signal };
-  const { records, state, state_base64, ...rest } = await callJson<Answer>(transport, request, {
+  const { records, state, state_base64, takes_untried, ...rest } = await callJson<Answer>(transport, request, {
     // Chosen here, so that a retry gets the same claim.
     attempt: options.attempt ?? randomId(),
     worker: options.worker,
@@ -131,9 +132,13 @@ export async function claim(transport: Transport, log: string, cursor: string, o
     wait_ms: waitMs,
     create,
     dead_letter: deadLetter,
-    // Gateways before 0.10.0 refuse the field even if it is false.
-    compacted: options.compacted === false ? undefined : options.compacted,
+    compacted: options.compacted,
   });
+  // A gateway doesn't report its release. Where this field is not set, locks and attempts follow other rules.
+  if (takes_untried !== true) {
+    const effect = rest.claim === null ? "NONE" : "APPLIED";
+    throw failure("UNSUPPORTED", effect, "the gateway or its nodes are too old for this client; finish the cluster's upgrade first");
+  }
   return {
     ...(camel(rest) as Omit<Claimed, "records" | "state">),
     records: records.map((record) => ({ ...decode(record), deliveries: record.deliveries })),
@@ -176,8 +181,7 @@ export function encodeAcknowledgement(given: Acknowledgement): object {
     lease_ms: given.leaseMs,
     ...(given.state === undefined ? {} : field("state", given.state)),
     untried_from: given.untriedFrom,
-    // Gateways before 0.10.0 refuse the field even if it is false.
-    untried: given.untried === false ? undefined : given.untried,
+    untried: given.untried,
   };
 }
 

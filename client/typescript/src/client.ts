@@ -308,7 +308,7 @@ export class Quorate {
 
   /**
    * Like `logs`, but leaves out the groups that stay unavailable for half of the gateway's timeout, and names them. A log
-   * that is not listed may exist in one of those groups. Needs release 0.9.0 of the gateway and the nodes.
+   * that is not listed may exist in one of those groups.
    */
   availableLogs(prefix = ""): Promise<logs.AvailableLogs> {
     return logs.listAvailableLogs(this.#transport, prefix);

@@ -36,8 +36,7 @@ export interface Cursor {
   /** The number of unacknowledged records. */
   behindRecords: number;
   behindBytes: number;
-  /** `null` with nodes before 0.10.0. Gateways before 0.10.0 omit it. */
-  jobs?: CursorJobs | null;
+  jobs: CursorJobs;
   /** When the oldest unacknowledged record was appended. */
   oldestMs: number | null;
   /** The number of records that were trimmed before they were acknowledged. */

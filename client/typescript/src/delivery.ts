@@ -128,17 +128,9 @@ export class Delivery implements Iterable<DeliveredRecord> {
     this.#giveBack(record, delay(options) ?? 0, { untried: false });
   }
 
-  /**
-   * Like {@link giveBack}, but this delivery does not count as an attempt. It is for a job that can't run yet. Throws
-   * `UNSUPPORTED` if the gateway or the cluster's format level is older than 0.10.0.
-   */
+  /** Like {@link giveBack}, but this delivery does not count as an attempt. It is for a job that can't run yet. */
   postpone(record?: DeliveredRecord, options: Retry = {}): void {
-    const delayMs = delay(options) ?? 0;
-    if (!this.#lease.takesUntried) {
-      const advice = "finish the upgrade to 0.10.0, or give the record back";
-      throw failure("UNSUPPORTED", "NONE", `postponing needs format level 15 and a gateway that knows it; ${advice}`);
-    }
-    this.#giveBack(record, delayMs, { untried: true });
+    this.#giveBack(record, delay(options) ?? 0, { untried: true });
   }
 
   #giveBack(record: DeliveredRecord | undefined, delayMs: number, how: { untried: boolean }): void {

@@ -56,7 +56,7 @@ export async function* steps(
       yield { change: { type: "synced", bookmark: synced.bookmark }, lowestLevel: synced.lowest_level, ...place(id) };
     } else if (name === "state") {
       const state = JSON.parse(data) as { next_offset: number; end_offset: number };
-      // A gateway before 0.9.0 begins with a state even if the last connection broke within a write.
+      // The last connection may have broken within a write, so where it ended counts only if the log ends there too.
       if (id !== resumedAfter || state.next_offset >= state.end_offset) {
         yield place(id);
       }

@@ -30,8 +30,6 @@ export interface Holder {
 export class Lease {
   readonly id: { claim: number; incarnation: string };
   readonly isOrdered: boolean;
-  /** Whether records can be given back without using an attempt. */
-  readonly takesUntried: boolean;
   readonly progress: Progress;
   /** Why the claim was lost. */
   lost: QuorateError | undefined;
@@ -69,7 +67,6 @@ export class Lease {
         this.#held.add(offset);
       }
     }
-    this.takesUntried = claimed.takesUntried === true;
     const own: Claim = {
       holds: (offset) => this.holds(offset),
       giveBackUntried: (offset) => { this.giveBack(offset, 0, { untried: true }); },
@@ -78,7 +75,7 @@ export class Lease {
         this.#timedOut ??= this.isOrdered ? why : undefined;
       },
     };
-    this.progress = new Progress(own, holder.jobs, this.takesUntried && !this.isOrdered ? this.#held : undefined);
+    this.progress = new Progress(own, holder.jobs, this.isOrdered ? undefined : this.#held);
     this.#scheduleRenewal();
   }
 
@@ -209,12 +206,6 @@ export class Lease {
         ...(state === undefined ? {} : { state }),
       });
     } catch (error) {
-      if (untried && isKind(error, "INVALID")) {
-        // An older gateway than the claim's has answered. Using an attempt does less harm than ending the worker.
-        this.#done = [...done, ...this.#done];
-        this.#back = [...back.map((one) => ({ ...one, untried: false })), ...this.#back];
-        return;
-      }
       if (!(error instanceof QuorateError && error.problem.retryable)) {
         this.end(error);
         return;

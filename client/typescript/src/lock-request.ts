@@ -5,19 +5,17 @@
 import { randomId } from "./append.js";
 import { checkFields } from "./checks.js";
 import { acknowledge, claim, type ClaimOptions } from "./claims.js";
-import { type Cursor, describeCursor } from "./cursors.js";
 import { invalid, isKind } from "./errors.js";
 import { sleep, type Transport } from "./http.js";
 import { isLoss } from "./lease.js";
 import { isDeleted, Lock, LOCK_CURSOR, type LockClaim, releaseClaim } from "./lock.js";
 import { isTransient, LockLease, Moment, type Renew } from "./lock-lease.js";
 import { fence, putLog } from "./logs.js";
-import type { Content } from "./records.js";
 import { DAY_MS } from "./retry-delay.js";
 
 const LOG_PREFIX = "_locks/";
 
-/** The pause between two attempts. From format level 15 on, an attempt on a taken lock is only a read. */
+/** The pause between two attempts. An attempt on a taken lock is only a read. */
 const ATTEMPT_PAUSE_MS = 250;
 
 /** How long a request that has failed or was aborted may take to free the lock. */
@@ -118,9 +116,8 @@ export class LockRequest {
 
   async #attempt(): Promise<Lock | undefined> {
     const [transport, log, leaseMs, signal] = [this.#transport, this.#log, this.#leaseMs, this.#signal];
-    await this.#prepare();
     this.#claim = "unanswered";
-    const held = await this.#ask(transport, signal);
+    const held = await this.#createAndAsk();
     this.#claim = held;
     if (held === undefined) {
       return undefined;
@@ -153,31 +150,17 @@ export class LockRequest {
     return claimed.claim === null ? undefined : { claim: claimed.claim, incarnation: claimed.incarnation };
   }
 
-  /**
-   * Creates the log if it is missing. If a restore, a failover or a move of the cursor has dropped a claim, its holder
-   * may still work. Then this claims the lock for one of that holder's leases.
-   *
-   * Only groups below format level 15 need that claim; later ones make it themselves, and refuse this one. A lock's
-   * permissions don't allow asking for the level.
-   */
-  async #prepare(): Promise<void> {
-    const [transport, log, signal] = [this.#transport, this.#log, this.#signal];
-    let cursor: Cursor;
+  /** Asks for the claim, and creates the log if it is missing. */
+  async #createAndAsk(): Promise<LockClaim | undefined> {
     try {
-      cursor = await describeCursor(transport, log, LOCK_CURSOR, signal);
+      return await this.#ask(this.#transport, this.#signal);
     } catch (error) {
-      if (isKind(error, "LOG_NOT_FOUND")) {
-        await putLog(transport, log, {}, signal);
-      } else if (!isKind(error, "CURSOR_NOT_FOUND")) {
+      if (!isKind(error, "LOG_NOT_FOUND")) {
         throw error;
       }
-      return;
     }
-    const dropped = cursor.claims.length === 0 ? parseHolding(cursor.state) : undefined;
-    if (dropped !== undefined) {
-      const standIn = { worker: `the holder of token ${dropped.token}`, leaseMs: dropped.lease_ms };
-      await claim(transport, log, LOCK_CURSOR, { ...standIn, ...(signal && { signal }) });
-    }
+    await putLog(this.#transport, this.#log, {}, this.#signal);
+    return this.#ask(this.#transport, this.#signal);
   }
 
   /** Frees the lock if an interrupted or failed attempt has left it taken. */
@@ -187,15 +170,5 @@ export class LockRequest {
     if (held !== undefined) {
       await releaseClaim(transport, this.#log, held);
     }
-  }
-}
-
-function parseHolding(state: Content): Holding | undefined {
-  try {
-    const { token, lease_ms } = JSON.parse(String(state)) as Partial<Holding>;
-    return typeof token === "number" && typeof lease_ms === "number" ? { token, lease_ms } : undefined;
-  } catch {
-    // The state of a lock that was released is empty.
-    return undefined;
   }
 }

@@ -34,8 +34,7 @@ export type TableInfo = BothSpellings<{
   bytes: number;
   max_bytes: number | null;
   keep_deletions_ms: number;
-  /** Gateways before 0.9.0 omit it. */
-  default_ttl_ms?: number | null;
+  default_ttl_ms: number | null;
   /** The table is a copy that still lacks rows. Reads by key fail with `UNAVAILABLE`. */
   incomplete: boolean;
 }>;
@@ -64,16 +63,16 @@ export interface WireLog {
   producers: number;
   read_level: string | null;
   retention: Retention | null;
-  /** Reads below the start offset are served from the archive. Gateways before 0.8.0 omit it. */
-  archive_reads?: boolean;
+  /** Reads below the start offset are served from the archive. */
+  archive_reads: boolean;
   /** Identifies the restore that is writing this log. Until it is finished, changes fail with `READ_ONLY`. */
   copying?: string | null;
   /** The link through which this log is a copy of a log at another site. Changes fail with `READ_ONLY`. */
   mirror?: string | null;
   /** The copy is catching up. It may have only a part of an atomic append, and its cursors may lag its records. */
   partial?: boolean;
-  /** `null` if the log is not a table. Gateways before 0.8.0 omit it. */
-  table?: TableInfo | null;
+  /** `null` if the log is not a table. */
+  table: TableInfo | null;
   /** After `putLog`: the limits that the log had, and the new retention lacks. */
   removed_limits?: string[];
 }

@@ -125,16 +125,8 @@ export class PartitionWorker {
     const signal = leave ? undefined : this.#stopping.signal;
     const request: Request = { method: "POST", path: `${cursorPath(log, cursor)}/assignments`, repeatable: true, signal };
     const body = { member: id, partition: this.partition, ttl_ms: Math.min(leaseMs, MISSED_CALLS * intervalMs()), leave };
-    try {
-      const limited = leave ? { ...transport, timeoutMs: LEAVE_TIMEOUT_MS } : transport;
-      return (await callJson<{ assigned: boolean }>(limited, request, body)).assigned;
-    } catch (error) {
-      if (isKind(error, "UNSUPPORTED")) {
-        // A leader of an older release gives no advice, so the first worker to claim the partition gets it.
-        return true;
-      }
-      throw error;
-    }
+    const limited = leave ? { ...transport, timeoutMs: LEAVE_TIMEOUT_MS } : transport;
+    return (await callJson<{ assigned: boolean }>(limited, request, body)).assigned;
   }
 
   /** Delivers the partition's records, one delivery at a time, until it is revoked. Then hands it over. */

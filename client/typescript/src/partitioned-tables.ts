@@ -4,9 +4,6 @@ import type { Transport } from "./http.js";
 import type { Content } from "./records.js";
 import { type FoundMany, type GetOptions, lookUp } from "./rows.js";
 
-/** How long writes leave out the field that an older gateway has refused. */
-const OLD_GATEWAY_MS = 60_000;
-
 /** A part of an atomic append. With `topic`, it means all partitions of a table. */
 interface Addressed {
   log: string;
@@ -15,11 +12,10 @@ interface Addressed {
 
 /**
  * Learns which tables have several partitions, and lets the gateway search those. A call on another table goes straight
- * to its log. Gateways and nodes before 0.10.0 don't report partitions, so all calls use partition 0 there.
+ * to its log.
  */
 export class PartitionedTables {
   readonly #known = new Set<string>();
-  #isOldGatewayUntil = 0;
 
   async lookUp(transport: Transport, table: string, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
     if (!this.#known.has(table)) {
@@ -47,31 +43,21 @@ export class PartitionedTables {
    */
   async write<Part extends Addressed, T>(parts: Part[], send: (parts: Part[], idempotencyKey?: string) => Promise<T>): Promise<T> {
     const tables = parts.filter(({ topic }) => topic).map(({ log }) => log);
-    const sendToLogs = (): Promise<T> => send(parts.map((part) => ({ ...part, topic: undefined })));
     if (tables.some((table) => this.#known.has(table))) {
       return send(parts, randomId());
-    }
-    if (tables.length === 0 || performance.now() < this.#isOldGatewayUntil) {
-      return sendToLogs();
     }
     try {
       return await send(parts);
     } catch (error) {
-      if (!isKind(error, "INVALID") || error.effect !== "NONE") {
+      const isPartitioned = isKind(error, "INVALID") && error.effect === "NONE" && error.problem.reason === "PARTITIONED";
+      if (!isPartitioned || tables.length === 0) {
         throw error;
       }
-      if (error.problem.reason === "PARTITIONED") {
-        // The error does not say which of several tables it is.
-        if (tables.length === 1) {
-          tables.forEach((table) => this.#known.add(table));
-        }
-        return send(parts, randomId());
+      // The error does not say which of several tables it is.
+      if (tables.length === 1) {
+        tables.forEach((table) => this.#known.add(table));
       }
-      if (!error.message.includes("unknown field `topic`")) {
-        throw error;
-      }
-      this.#isOldGatewayUntil = performance.now() + OLD_GATEWAY_MS;
-      return sendToLogs();
+      return send(parts, randomId());
     }
   }
 }

@@ -1,6 +1,6 @@
 import { type AppendOptions, conditionHeaders } from "./append.js";
-import { invalid, isKind } from "./errors.js";
-import { call, defined, logPath, partitionLog, query, type Request, type Transport, withJson } from "./http.js";
+import { invalid } from "./errors.js";
+import { call, defined, logPath, query, type Request, type Transport, withJson } from "./http.js";
 import { type LogState, logState, readParameters, type ReadOptions } from "./read.js";
 import { type Content, decode, field, type LogRecord, type Ttl, type WireRecord } from "./records.js";
 
@@ -94,19 +94,11 @@ export interface Target {
 export function lookUp(transport: Transport, target: Target, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
   checkKeys(keys);
   const body = { keys: keys.map((key) => field("key", key)) };
-  const ask = ({ table, partition }: Target): Promise<FoundMany> => {
-    const request = readRequest("POST", `${logPath(table)}/lookups${query({ ...readParameters(options), partition })}`, options);
-    return call(transport, withJson(request, body), async (response) => {
-      const { rows } = (await response.json()) as { rows: WireRecord[] };
-      return { rows: rows.map(decodeRow), ...logState(response.headers) };
-    });
-  };
-  return ask(target).catch((error: unknown) => {
-    // A gateway before 0.9.0 always uses one log.
-    if (isKind(error, "INVALID") && error.message.includes('unknown parameter "partition"')) {
-      return ask({ table: partitionLog(target.table, target.partition), partition: undefined });
-    }
-    throw error;
+  const { table, partition } = target;
+  const request = readRequest("POST", `${logPath(table)}/lookups${query({ ...readParameters(options), partition })}`, options);
+  return call(transport, withJson(request, body), async (response) => {
+    const { rows } = (await response.json()) as { rows: WireRecord[] };
+    return { rows: rows.map(decodeRow), ...logState(response.headers) };
   });
 }
 

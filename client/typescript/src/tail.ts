@@ -28,8 +28,8 @@ interface WireState {
   /** The tail has everything that was acknowledged longer ago than this; `null` if unknown. */
   age_ms: number | null;
   position: string;
-  /** Includes this state and all records before it. Gateways before 0.8.0 omit it. */
-  bookmark?: string;
+  /** Includes this state and all records before it. */
+  bookmark: string;
 }
 
 /** Where a tail starts, and when it ends. */

@@ -315,7 +315,7 @@ export class Worker implements AsyncIterable<Delivery> {
     return [claimed, lease];
   }
 
-  #noteFull({ full = false, handed }: Claimed): void {
+  #noteFull({ full, handed }: Claimed): void {
     if (full && !this.#isFull) {
       this.#notify(this.#options.onFull, undefined);
     }

@@ -72,7 +72,7 @@ export function jobs(real: RealGateway): void {
     assert.throws(() => { delivery.setState("é".repeat(2049)); }, { kind: "INVALID" });
     assert.equal(await delivery.fail(record, "no", { delayMs: 24 * HOUR_MS }), "returned");
     await worker.flush();
-    assert.equal((await counts())?.delayed, 1);
+    assert.equal((await counts()).delayed, 1);
   });
 
   for (const shared of [false, true]) {
@@ -128,11 +128,10 @@ export function jobs(real: RealGateway): void {
   });
 
   it("gives idle workers only the jobs that a slow program can't have begun", limit, async (test) => {
-    const { other, open, others, counts } = await setUp(test, 18);
+    const { other, open, others, counts } = await setUp(test, 15);
     const slowLine = new AbortController();
     test.after(() => { slowLine.abort(); });
     const held = intercepting("/appends", (_, send) => aborted(slowLine.signal).then(send));
-    const older = claimsWith(() => ({ takes_untried: undefined }));
     const workers: Worker[] = [];
     const deliver = async (network = fetch, options: WorkerOptions = {}): Promise<Delivery> => {
       const worker = await open({ shared: true, ...options }, network);
@@ -145,7 +144,6 @@ export function jobs(real: RealGateway): void {
     await deliver();
     attempts(await deliver());
     first(await deliver());
-    (await deliver(older))[Symbol.iterator]().next();
     const appending = await deliver(held, { jobTimeoutMs: 50 });
     appending[Symbol.iterator]().next();
     const appended = appending.append([{ log: other, records: "all three" }]);
@@ -158,7 +156,7 @@ export function jobs(real: RealGateway): void {
     }
     await delivery.append([{ log: other, records: results }]);
     await Promise.all(workers.map((worker) => worker.flush()));
-    assert.deepEqual(await counts(), { ready: 0, running: 17, delayed: 0, full: false });
+    assert.deepEqual(await counts(), { ready: 0, running: 14, delayed: 0, full: false });
     slowLine.abort();
     await appended;
     assert.deepEqual(await others(), ["0", "all three"]);
@@ -174,17 +172,6 @@ export function jobs(real: RealGateway): void {
     }
     test.mock.restoreAll();
     assert.deepEqual(attempts(await next(worker)), [[1, 1], [2, 1]]);
-  });
-
-  it("can't postpone through an older gateway, and survives meeting one later", limit, async (test) => {
-    const { open } = await setUp(test, 2);
-    const refused = await next(await open({ shared: true, maxRecords: 1 }, claimsWith(() => ({ takes_untried: undefined }))));
-    assert.throws(() => { refused.postpone(); }, { kind: "UNSUPPORTED" });
-    const problem = { status: 400, detail: "unknown field `untried`", kind: "INVALID", effect: "NONE", retryable: false };
-    const older = intercepting("/acknowledgements", async (body, send) => ("untried" in body ? Response.json(problem, problem) : send()));
-    const worker = await open({ shared: true }, older);
-    (await next(worker)).postpone();
-    assert.deepEqual(attempts(await next(worker)), [[1, 2]]);
   });
 
   it("reports a full cursor once, until it has handed out new records", limit, async (test) => {

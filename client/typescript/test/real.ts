@@ -41,13 +41,11 @@ export class RealGateway {
     const options = ["--listen", GATEWAY, "--allow-origin", ORIGIN, "--endpoints", this.#endpoints];
     await this.#launcher.ask("add", "gateway", "quorate", "gateway", ...options);
     await this.startGateway();
-    // A new cluster raises its format level once the nodes have heard from each other.
-    const newest = { table: {} };
-    await until("the cluster has all features", () =>
-      new Quorate(this.url).putLog("ready", newest).then(
+    await until("the cluster serves calls", () =>
+      new Quorate(this.url).putLog("ready").then(
         () => true,
         (error: unknown) => {
-          if (error instanceof QuorateError && (error.kind === "UNSUPPORTED" || error.problem.retryable)) {
+          if (error instanceof QuorateError && error.problem.retryable) {
             return false;
           }
           throw error;

@@ -181,18 +181,11 @@ it("applies the cache's own bound, and the lowest level that the operator allows
   }
 });
 
-it("fails a scan that is cut short, or whose pages show different states", async () => {
-  const page = (end: number): Response => Response.json(
-    { rows: [{ key: "a", offset: 0, timestamp_ms: 1 }], next_page: "more" },
-    { headers: { "Quorate-Incarnation": "7", "Quorate-End-Offset": String(end) } },
-  );
+it("fails a scan that is cut short", async () => {
   const cut = new Response(put("a", 0), { headers: { "Content-Type": "text/event-stream" } });
-  for (const answers of [[cut], [page(1), page(2)]]) {
-    const fetch = (): Promise<Response> => Promise.resolve(answers.shift() ?? assert.fail("one request too many"));
-    const rows = new Quorate("http://scripted", { fetch }).table("t").scan();
-    assert.equal((await rows.next()).value?.key, "a");
-    await rejects(rows.next(), "UNAVAILABLE");
-  }
+  const rows = new Quorate("http://scripted", { fetch: () => Promise.resolve(cut) }).table("t").scan();
+  assert.equal((await rows.next()).value?.key, "a");
+  await rejects(rows.next(), "UNAVAILABLE");
 });
 
 it("sends the writes of one key in turn, and those of others at once", async () => {

@@ -80,23 +80,18 @@ export function wholeTopics(real: RealGateway): void {
     assert.equal((await collect(quorate.readTopic(topic))).length, KEYS.length + 1);
   });
 
-  it("needs one request for a call on a plain table, also after an older gateway has refused a field", limit, async () => {
+  it("needs one request for a call on a plain table", limit, async () => {
     await quorate.putLog("plain", { table: {} });
-    const detail = "the body is not an atomic append: unknown field `topic`";
-    for (const isOld of [false, true]) {
-      let requests = 0;
-      const counting: typeof fetch = (address, request) => {
-        requests++;
-        const refuses = isOld && typeof request?.body === "string" && request.body.includes('"topic"');
-        const problem = { kind: "INVALID", effect: "NONE", retryable: false, detail };
-        return refuses ? Promise.resolve(Response.json(problem, { status: 400 })) : fetch(address, request);
-      };
-      const table = new Quorate(real.url, { fetch: counting }).table("plain");
-      await table.put("k", "v");
-      await table.get("k");
-      await table.delete("k");
-      assert.equal(requests, isOld ? 4 : 3);
-    }
+    let requests = 0;
+    const counting: typeof fetch = (address, request) => {
+      requests++;
+      return fetch(address, request);
+    };
+    const table = new Quorate(real.url, { fetch: counting }).table("plain");
+    await table.put("k", "v");
+    await table.get("k");
+    await table.delete("k");
+    assert.equal(requests, 3);
   });
 
   it("warns once that a call covers only partition 0, unless it names the partition", limit, async (test) => {
