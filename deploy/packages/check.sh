@@ -9,7 +9,7 @@ usage() {
   cat <<'TEXT'
 Usage: deploy/packages/check.sh [--full]
 
-Packs quorate and quorate-node from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
+Packs the programs from target/release, or from QUORATE_BIN_DIR; target/dist has those of a release.
 Boots a bare Debian in a folder, installs the Debian packages there, runs a node, the gateway, the archiver and a
 mirror, replaces their credentials, upgrades, purges and installs them again. Runs the container image as the pods of
 the Helm chart and as the services of the Compose file. Runs quorate dev from the tarball, the Debian packages and the
@@ -145,8 +145,9 @@ check_tarball() {
   done
   [[ -s $work/tarball/systemd/quorate-credentials.service && -x $work/tarball/bin/quorate-unit ]] ||
     die "the tarball lacks the helper of its units"
+  quietly "$work/tarball/bin/quorate-bench" --version
   has_licences "$work/tarball" || die "the tarball lacks licence texts"
-  needed=$(readelf -V "$work"/tarball/bin/quorate{,-node} | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
+  needed=$(readelf -V "$work"/tarball/bin/quorate{,-node,-bench} | grep -oP 'Name: \K\w+_[0-9.]+' | sort -Vu)
   newest=$(grep -oP '^GLIBC_\K.*' <<<"$needed" | tail -n 1)
   if grep -q '^GLIBCXX_' <<<"$needed"; then
     info "these programs were built for tests, so they don't bring their C++ library"
@@ -246,6 +247,7 @@ check_image() {
   umoci unpack --image "$work/image/layout:check" "$work/image/bundle"
   openssl x509 -noout -in "$work/image/bundle/rootfs/etc/ssl/certs/ca-certificates.crt" ||
     die "the image trusts no authority, so it can't reach S3"
+  [[ -x $work/image/bundle/rootfs/usr/bin/quorate-bench ]] || die "the image lacks quorate-bench"
   local documents=$work/image/bundle/rootfs/usr/share/doc
   has_licences "$documents/quorate" || die "the image lacks licence texts"
   [[ -s $documents/libc6/copyright && -s $documents/libgcc-s1/copyright ]] || die "the image lacks Debian's licences"

@@ -43,8 +43,8 @@ KUBERNETES_VERSION=1.34.3
 ETCD_VERSION=3.4.16
 HELM_VERSION=4.2.0
 # The last release.
-RELEASED_COMMIT=7e131284
-RELEASED_VERSION=0.9.0
+RELEASED_COMMIT=104104aa
+RELEASED_VERSION=0.10.0
 
 case ${1:-} in
   -h | --help) usage; exit 0 ;;
@@ -71,7 +71,7 @@ make_image() {
   echo 'hosts: dns' | install -Dm644 /dev/stdin "$bundle/rootfs/etc/nsswitch.conf"
 }
 
-version_of() { "$1/quorate" --version | cut -d ' ' -f 2; }
+version_of() { "$1/quorate" --version | awk 'NR == 1 { print $2 }'; }
 
 # make_chart FOLDER VERSION
 make_chart() { "$tools/bin/helm" package "$1" --version "$2" --app-version "$2" --destination "$work" >/dev/null; }

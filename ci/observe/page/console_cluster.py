@@ -67,8 +67,6 @@ class Cluster:
             self.options += ["--certificate", "certs/client-root.pem", "--key", "certs/client-root.key"]
         self.launcher.start_nodes()
         until(lambda: self.run("log", "create", "first").returncode == 0, "the nodes don't start")
-        # Cursors need a format level that a new cluster takes a moment to reach.
-        until(lambda: self.run("cursor", "move", "first", "c", "--to", "end").returncode == 0, "there are no cursors")
         self.quorate("log", "delete", "first", "--yes")
         if self.secured:
             self.token = self.quorate("access", "token", "root").strip()
@@ -94,7 +92,7 @@ class Cluster:
         return ran.stdout
 
     def create(self, *arguments: str) -> None:
-        """Creates a table or a topic. A new cluster takes a moment to reach their format level."""
+        """Creates a table or a topic."""
         until(lambda: self.run(*arguments, "--if-absent").returncode == 0, f"quorate {' '.join(arguments)} fails")
 
     def call(self, method: str, log: str, rest: str = "", body: object = None) -> Any:

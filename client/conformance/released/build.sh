@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Builds main.rs on the Rust SDK of a released commit, and prints the program's path:
+# Builds main.rs on the Rust SDK of the last release, and prints the program's path:
 #   build.sh COMMIT
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
@@ -18,8 +18,6 @@ git archive "$commit" | tar x -C "$work/source"
 for dir in */; do [[ $dir == target/ ]] || ln -s "$ROOT/$dir" "$work/workspace/"; done
 sed 's/^members = \[/&"runner",/' Cargo.toml >"$work/workspace/Cargo.toml"
 cp Cargo.lock "$work/workspace/"
-features=
-! grep -rq 'fn ca_file' "$work/source/client/src" || features='"tls"'
 cat >"$work/workspace/runner/Cargo.toml" <<TOML
 [package]
 name = "$name"
@@ -29,16 +27,13 @@ edition.workspace = true
 name = "$name"
 path = "../client/conformance/released/main.rs"
 
-[features]
-default = [$features]
-tls = []
-
 [dependencies]
 quorate-client.path = "../../source/client"
 serde.workspace = true
 serde_json.workspace = true
 tokio.workspace = true
 TOML
+use_quick_build >&2
 with_progress cargo build --profile "$PROFILE" --manifest-path "$work/workspace/Cargo.toml" --target-dir "$TARGET_DIR" \
   --workspace --example "$name" >&2
 echo "$TARGET_DIR/$PROFILE/examples/$name"

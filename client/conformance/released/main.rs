@@ -1,4 +1,4 @@
-//! The commands that the fault suite gives to an SDK, with only the API of the first release.
+//! The commands that the fault suite gives to an SDK, on the API of the last release.
 //!
 //! Single appends go through one session, which then reads them from any replica. The program exits if the session misses
 //! its own append, or if a read or tail fails with an error that is not retryable.
@@ -93,12 +93,9 @@ async fn run(client: &Client, session: &Session, command: Command) -> Result<Val
 async fn main() -> Result<(), Box<dyn StdError>> {
     let builder = Client::builder().endpoints(env::var("QUORATE_ENDPOINTS")?.split(','));
     let builder = match env::var("QUORATE_CA") {
-        #[cfg(feature = "tls")]
         Ok(ca) => builder
             .ca_file(ca)
             .certificate_files(env::var("QUORATE_CERTIFICATE")?, env::var("QUORATE_KEY")?),
-        #[cfg(not(feature = "tls"))]
-        Ok(_) => return Err("this release has no TLS; use an open cluster".into()),
         Err(_) => builder,
     };
     let client = builder.request_timeout(Duration::from_secs(20)).build()?;

@@ -129,7 +129,7 @@ def check_hook(chart: Chart) -> None:
     pages = ",".join(f"https://quorate-{ordinal}.quorate.default.svc:7301" for ordinal in range(3))
     keep = "--keep=quorate-0,quorate-1,quorate-2,quorate-3"
     assert container(pod)["args"] == [f"--status-pages={pages}", keep, "--first=quorate-3", "--wait=60s"]
-    assert list(variables(pod)) == ["QUORATE_CA"], "the config map doesn't exist before an upgrade from 0.8.0"
+    assert list(variables(pod)) == ["QUORATE_CA"]
 
     def arguments(values: str) -> str:
         return " ".join(container(pods(chart.render("--set", values))["quorate-upgrade-check"])["args"])
@@ -197,23 +197,6 @@ def check_monitoring(chart: Chart) -> None:
         assert name == "quorate-archiver" or f"PodDisruptionBudget/{name}" in manifest
 
 
-def check_earlier_image(chart: Chart) -> None:
-    """Values that pin the image of 0.8.0 give it no command or option that it lacks."""
-    manifest = chart.render(
-        "--values", str(RELEASED / "0.9.0-values.yaml"), "--set", "image.tag=0.8.0,gateway.kafka.enabled=false"
-    )
-    assert "Job/quorate-upgrade-check" not in manifest
-    assert {"quorate-gateway", "quorate-archiver"} <= pods(manifest).keys()
-    for name, pod in pods(manifest).items():
-        program = container(pod)
-        for option in program.get("args") or []:
-            assert not option.startswith(("--metrics", "--stop-delay")), f"{name}: {option}"
-        for probe in ("livenessProbe", "readinessProbe"):
-            assert program.get(probe, {}).get("httpGet", {}).get("port") != "metrics", name
-    for later in ("0.9.0", "0.10.0"):
-        assert "Job/quorate-upgrade-check" in chart.render("--set", f"image.tag={later},{KAFKA}"), later
-
-
 def check_refusals(chart: Chart) -> None:
     for unknown in ("replicaCount", "affinity", "tls.secrets", "gateway.kafka.enable", "mirror.links[0].from"):
         chart.refuses(unknown.rpartition(".")[2], f"{unknown}=1")
@@ -221,7 +204,6 @@ def check_refusals(chart: Chart) -> None:
     chart.refuses("waitSeconds", "upgradeCheck.waitSeconds=0")
     chart.refuses("enabled", "replicas=3", "--set-string", "gateway.enabled=false")
     chart.refuses("maxUnavailable", "updateStrategy.rollingUpdate.maxUnavailable=2")
-    chart.refuses("needs an image of 0.9.0", f"image.tag=0.8.0,{KAFKA}")
     chart.refuses("finds its pods by", r"podLabels.app\.kubernetes\.io/name=other")
     chart.refuses("needs gateway.kafka.tokenSecret", f"{KAFKA},{SECURED}")
     chart.refuses("needs tls.secret", f"{KAFKA},gateway.kafka.tokenSecret=token")
@@ -251,7 +233,6 @@ def main(chart: Chart) -> None:
     check_addresses(chart)
     check_scheduling(chart)
     check_monitoring(chart)
-    check_earlier_image(chart)
     check_refusals(chart)
     chart_access.check(chart)
 

@@ -40,7 +40,6 @@ def _check_issuers(chart: Chart) -> None:
     )
     assert _volume(node, "issuer-0")["secret"]["secretName"] == "corp"
     chart.refuses("need tls.secret", "logins.kubernetesIssuer=https://issuer.example.com")
-    chart.refuses("needs an image of 0.10.0", f"{TRUSTING},image.tag=0.9.0")
     chart.refuses("would replace the issuers", f"{TRUSTING},settings.auth.issuers=[]")
     chart.refuses("have the name k8s", f"{TRUSTING},logins.issuers[0].name=k8s,logins.issuers[0].url=https://a.example")
     chart.refuses("url", f"{SECURED},logins.issuers[0].name=corp")
@@ -91,7 +90,6 @@ def _check_load_balancers(chart: Chart) -> None:
         assert service["spec"]["selector"].get("statefulset.kubernetes.io/pod-name") == pod
     chart.refuses(f"needs {LISTENER}.domain", f"{CLOSED},{LISTENER}.serviceType=LoadBalancer")
     chart.refuses("and no host", f"{CLOSED},{BALANCED},{LISTENER}.host=a")
-    chart.refuses("needs an image of 0.10.0", f"{KAFKA},{BALANCED},image.tag=0.9.0")
 
 
 def _check_node_ports(chart: Chart) -> None:
@@ -134,5 +132,4 @@ def _check_https(chart: Chart) -> None:
     assert "--allow-origin=https://quorate-gateway.default.svc:7180" in arguments
     assert _volume(pod, "http-ca")["secret"]["secretName"] == "authority"
     assert [port["name"] for port in manifest["Service/quorate-gateway"]["spec"]["ports"]] == ["https"]
-    chart.refuses("needs an image of 0.10.0", f"{values},image.tag=0.9.0")
     chart.refuses("needs gateway.certificateSecret", "gateway.enabled=true,gateway.caSecret=authority")

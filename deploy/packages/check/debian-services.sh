@@ -15,7 +15,7 @@ manual() { sed -n "/^#* $1\$/,/^#/p" /packages/installing.md | grep -E '^node[1-
 # follow LINE: runs a command of the manual. The umask is that of a hardened system.
 follow() {
   local command=${1#*\$ }
-  command=${command//_0.10.0_amd64/_*}
+  command=${command//_0.11.0_amd64/_*}
   apply on "${1%%\$*}" bash -c "umask 027; ${command/TOKEN/$join_token}"
   join_token=$(grep -om1 'quorate-join\.v1\.[^ ]*' /tmp/dpkg.log || echo "$join_token")
 }

@@ -87,6 +87,7 @@ done
 [[ -z $(systemctl list-units --plain --no-legend 'quorate-*') ]] || fail "something was started"
 [[ $(systemctl is-enabled quorate-gateway) == disabled ]] || fail "the gateway was enabled"
 [[ $(systemctl is-enabled quorate-archive) == disabled ]] || fail "the archiver was enabled"
+apply quorate-bench --version
 
 step "quorate dev works for any user, and leaves nothing behind"
 # shellcheck disable=SC2016  # The inner shell expands the variable.

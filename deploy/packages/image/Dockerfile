@@ -8,7 +8,7 @@ ADD quorate-*-linux-*.tar.gz /
 RUN mv /quorate-*-linux-* /quorate && mkdir -m 0750 /data
 
 FROM debian:12-slim
-COPY --from=files /quorate/bin/quorate /quorate/bin/quorate-node /usr/bin/
+COPY --from=files /quorate/bin/quorate /quorate/bin/quorate-node /quorate/bin/quorate-bench /usr/bin/
 COPY --from=files /quorate/LICENSE* /usr/share/doc/quorate/
 COPY --from=files /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 COPY --from=files --chown=10001:10001 /data /var/lib/quorate

@@ -27,7 +27,6 @@
 {{- define "quorate.listener.check" -}}
 {{- $given := .Values.gateway.kafka.externalListener | default dict -}}
 {{- if $given.serviceType -}}
-{{- include "quorate.needsImage10" (dict "root" . "value" "gateway.kafka.externalListener") -}}
 {{- include "quorate.listener.checkAddress" . -}}
 {{- include "quorate.listener.checkSecurity" . -}}
 {{- end -}}

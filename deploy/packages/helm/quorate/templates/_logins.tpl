@@ -16,7 +16,6 @@
 {{- define "quorate.logins" -}}
 {{- $logins := .Values.logins | default dict -}}
 {{- if or $logins.kubernetesIssuer $logins.issuers -}}
-{{- include "quorate.needsImage10" (dict "root" . "value" "logins") -}}
 {{- if not .Values.tls.secret -}}
 {{- fail "logins need tls.secret: clients send no token in plaintext" -}}
 {{- end -}}

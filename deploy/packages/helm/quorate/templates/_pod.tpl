@@ -97,18 +97,6 @@ topologySpreadConstraints:
   {{- end }}
 {{- end -}}
 
-{{- /* Not empty if image.tag is a release before 0.9.0, whose services have no metrics and no probes. */ -}}
-{{- define "quorate.hasEarlierImage" -}}
-{{- if regexMatch "^0\\.[1-8]\\.0$" (toString .Values.image.tag) }}true{{ end -}}
-{{- end -}}
-
-{{- /* Refuses a value that releases before 0.10.0 can't honour. Arguments: `root`, and the `value`'s name. */ -}}
-{{- define "quorate.needsImage10" -}}
-{{- if regexMatch "^0\\.[1-9]\\.0$" (toString .root.Values.image.tag) -}}
-{{- fail (printf "%s needs an image of 0.10.0 or later: clear image.tag" .value) -}}
-{{- end -}}
-{{- end -}}
-
 {{- /* Arguments: `root` and `own`. */ -}}
 {{- define "quorate.container" -}}
 {{- $image := .root.Values.image -}}

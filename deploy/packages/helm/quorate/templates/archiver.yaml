@@ -35,17 +35,13 @@ spec:
           {{- include "quorate.container" $workload | nindent 10 }}
           command: [/usr/bin/quorate, archive, run]
           args:
-            {{- if not (include "quorate.hasEarlierImage" .) }}
             - --metrics={{ include "quorate.anyHost" . }}:7381
-            {{- end }}
             {{- range $archiver.extraArgs }}
             - {{ quote . }}
             {{- end }}
           ports:
             - { name: metrics, containerPort: 7381 }
-          {{- if not (include "quorate.hasEarlierImage" .) }}
           {{- include "quorate.container.probes" . | nindent 10 }}
-          {{- end }}
       {{- include "quorate.pod.inputs" (dict "own" $archiver "parts" (list $client $store)) | indent 6 }}
 {{- include "quorate.account" $workload }}
 {{- end }}

@@ -10,9 +10,7 @@
 {{- end -}}
 {{- $stopDelay := include "quorate.orDefault" (dict "value" $gateway.stopDelaySeconds "default" 5) | int -}}
 {{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints") -}}
-{{- if $gateway.certificateSecret -}}
-{{- include "quorate.needsImage10" (dict "root" . "value" "gateway.certificateSecret") -}}
-{{- else if $gateway.caSecret -}}
+{{- if and $gateway.caSecret (not $gateway.certificateSecret) -}}
 {{- fail "gateway.caSecret needs gateway.certificateSecret" -}}
 {{- end -}}
 {{- $scheme := include "quorate.gateway.scheme" . -}}
@@ -39,10 +37,8 @@ spec:
           command: [/usr/bin/quorate, gateway]
           args:
             - --listen={{ include "quorate.anyHost" . }}:7180
-            {{- if not (include "quorate.hasEarlierImage" .) }}
             - --metrics={{ include "quorate.anyHost" . }}:7380
             - --stop-delay={{ $stopDelay }}s
-            {{- end }}
             # The gateway answers a plain GET under a name with dots only if it knows that name.
             - --allow-origin={{ $scheme }}://{{ $name }}.{{ .Release.Namespace }}.svc:7180
             - --allow-origin={{ $scheme }}://{{ $name }}.{{ .Release.Namespace }}.svc.cluster.local:7180
@@ -60,12 +56,7 @@ spec:
           ports:
             - { name: http, containerPort: 7180 }
             - { name: metrics, containerPort: 7380 }
-          {{- if not (include "quorate.hasEarlierImage" .) }}
           {{- include "quorate.container.probes" . | nindent 10 }}
-          {{- else }}
-          livenessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, timeoutSeconds: 5, failureThreshold: 6 }
-          readinessProbe: { httpGet: { path: /, port: http, scheme: HTTP }, periodSeconds: 5, timeoutSeconds: 2 }
-          {{- end }}
       {{- include "quorate.pod.inputs" (dict "own" $gateway "parts" $parts) | indent 6 }}
 ---
 apiVersion: v1

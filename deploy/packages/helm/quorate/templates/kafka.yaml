@@ -16,9 +16,6 @@
 {{- end -}}
 {{- $stopDelay := include "quorate.orDefault" (dict "value" $kafka.stopDelaySeconds "default" 5) | int -}}
 {{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "own" $kafka) -}}
-{{- if include "quorate.hasEarlierImage" . -}}
-{{- fail "gateway.kafka needs an image of 0.9.0 or later: clear image.tag" -}}
-{{- end -}}
 {{- include "quorate.listener.check" . -}}
 {{- $listener := include "quorate.listener" . | fromYaml -}}
 {{- $parts := list $client (include "quorate.zone" .) (include "quorate.kafka" .) -}}

@@ -53,17 +53,13 @@ spec:
           {{- include "quorate.container" $workload | nindent 10 }}
           command: [/usr/bin/quorate, mirror, run, {{ quote .name }}, --from, /etc/quorate/from/from.toml]
           args:
-            {{- if not (include "quorate.hasEarlierImage" $) }}
             - --metrics={{ include "quorate.anyHost" $ }}:7382
-            {{- end }}
             {{- range $mirror.extraArgs }}
             - {{ quote . }}
             {{- end }}
           ports:
             - { name: metrics, containerPort: 7382 }
-          {{- if not (include "quorate.hasEarlierImage" $) }}
           {{- include "quorate.container.probes" $ | nindent 10 }}
-          {{- end }}
       {{- include "quorate.pod.inputs" (dict "own" $mirror "parts" (list $from $client)) | indent 6 }}
 {{- include "quorate.serviceBudget" $workload }}
 {{- end }}

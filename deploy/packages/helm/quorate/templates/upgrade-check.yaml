@@ -1,5 +1,5 @@
 {{- $check := .Values.upgradeCheck | default dict -}}
-{{- if and (or (kindIs "invalid" $check.enabled) $check.enabled) (not (include "quorate.hasEarlierImage" .)) -}}
+{{- if or (kindIs "invalid" $check.enabled) $check.enabled -}}
 {{- $name := printf "%s-upgrade-check" (include "quorate.name" .) -}}
 {{- $selector := include "quorate.upgradeCheck.selector" . -}}
 {{- $replicas := int .Values.replicas -}}
