@@ -19,7 +19,7 @@ pub const OPEN: &str = "open";
 /// The commit is decided, and some of its records may be in their partitions.
 pub const COMMITTING: &str = "committing";
 
-/// While a table has a row with this key, gateways of 0.10.0 or later open no transaction in it.
+/// While a table has a row with this key, gateways open no transaction in it.
 pub const DRAIN_KEY: &str = "drain";
 
 /// A rule names a transactional id as this, followed by the id.
@@ -48,7 +48,7 @@ pub fn transaction_table(index: usize) -> String {
 pub struct Progress<'a> {
     /// The partition has all its batches before this offset of the staging log.
     pub published_to: u64,
-    /// The beginning of the transactional id. It is empty while a gateway of 0.9.0 is live, which accepts none.
+    /// The beginning of the transactional id. It is empty in states that were stored for gateways of 0.9.0.
     pub id: &'a str,
 }
 

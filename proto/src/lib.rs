@@ -77,8 +77,17 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 pub const BUILD_PROFILE: &str = env!("QUORATE_BUILT_WITH");
 
 /// The release and the profile, as the programs print them for `--version`.
-pub const BUILD_VERSION: &str =
-    concat!(env!("CARGO_PKG_VERSION"), " (profile ", env!("QUORATE_BUILT_WITH"), ")");
+pub const BUILD_VERSION: &str = match BUILD_PROFILE.as_bytes() {
+    b"quick" => concat!(
+        env!("CARGO_PKG_VERSION"),
+        " (profile quick)\n",
+        "This build is not for measuring. For that, run: cargo build --release"
+    ),
+    _ => concat!(env!("CARGO_PKG_VERSION"), " (profile ", env!("QUORATE_BUILT_WITH"), ")"),
+};
+
+/// The lowest `WhoAmIResponse.format_level` that the SDKs work with.
+pub const REQUIRED_LEVEL: u32 = 15;
 
 /// The header in which a principal with the action `delegate` names the principal that it acts for.
 pub const ACTING_FOR: &str = "quorate-acting-for";

@@ -1,11 +1,8 @@
 //! Lookups in the placement map.
 
-use crate::{
-    admin::v1::{
-        AbandonedMove, GetPlacementResponse, GroupRestore, Move, MoveReason, NodeDuty, PlacedGroup,
-        PlacedReplica, PlacementMap,
-    },
-    raft::v1::CopyReport,
+use crate::admin::v1::{
+    AbandonedMove, GetPlacementResponse, GroupRestore, Move, MoveReason, NodeDuty, PlacedGroup,
+    PlacedReplica, PlacementMap,
 };
 
 /// The terms of a group that was restored in place begin with the restore's generation.
@@ -119,28 +116,10 @@ impl MoveReason {
     }
 }
 
-/// Nodes before 0.10.0 report a damaged snapshot only with these words.
-const RELEASED_DAMAGE: &str = "is damaged";
-
-impl CopyReport {
-    /// Whether the snapshot was refused because of damage at its sender.
-    #[must_use]
-    pub fn failed_by_damage(&self) -> bool {
-        self.sender_damaged.unwrap_or_else(|| self.failure.contains(RELEASED_DAMAGE))
-    }
-}
-
 impl GetPlacementResponse {
     /// Whether the move of `group` to node `to` was given up because of damage at the sender.
     #[must_use]
     pub fn failed_by_damage(&self, group: u32, to: u64) -> bool {
-        if self.abandoned.is_empty() {
-            let named = format!("group {group} ");
-            return self
-                .obstacles
-                .iter()
-                .any(|why| why.contains(&named) && why.contains(RELEASED_DAMAGE));
-        }
         self.abandoned.contains(&AbandonedMove { group, to, sender_damaged: true })
     }
 

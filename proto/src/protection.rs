@@ -19,9 +19,6 @@ pub const SILENT: &str = "silent";
 /// The kind of the shortfall that an archive's last round has left out logs of some groups.
 pub const MISSING_GROUPS: &str = "missing_groups";
 
-/// The first format level whose releases report protections.
-const FIRST_LEVEL: u32 = 15;
-
 /// An archive or a link, with everything that is known against it.
 #[derive(Clone, Debug)]
 pub struct Assessment<'a> {
@@ -92,9 +89,8 @@ pub fn listed_services<'a>(
     statuses: impl Iterator<Item = &'a StatusResponse> + Clone,
 ) -> Vec<Service<'a>> {
     let mut listed = services::joined(statuses.clone());
-    let knows_archives = |status: &StatusResponse| {
-        status.supported_level >= FIRST_LEVEL && status.groups.iter().any(|group| group.group == 0)
-    };
+    let knows_archives =
+        |status: &StatusResponse| status.groups.iter().any(|group| group.group == 0);
     if statuses.clone().any(knows_archives) {
         let protections = of_nodes(statuses);
         listed.retain(|service| {
@@ -124,8 +120,8 @@ pub(crate) fn of_nodes<'a>(
         // A node whose disk hangs reports none.
         (first.map(|group| group.applied_index), status.protections.len())
     };
-    let able = statuses.clone().filter(|status| status.supported_level >= FIRST_LEVEL);
-    let newest = able.max_by_key(progress).into_iter().flat_map(|status| &status.protections);
+    let newest =
+        statuses.clone().max_by_key(progress).into_iter().flat_map(|status| &status.protections);
     let archives = newest.filter(|one| one.kind() == ServiceKind::Archiver);
     let all = statuses.flat_map(|status| &status.protections);
     archives.chain(all.filter(|one| one.kind() == ServiceKind::Mirror)).collect()

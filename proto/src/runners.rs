@@ -9,23 +9,17 @@ impl RunnerStatus {
     /// Names the groups of the source that the runner can't read, such as "groups 1, 3".
     #[must_use]
     pub fn failing_source_groups(&self) -> Option<String> {
-        self.groups_with(RunnerCause::SourceGroups, " of the source")
+        self.groups_with(RunnerCause::SourceGroups)
     }
 
     /// Names the groups of the copy that have no majority.
     #[must_use]
     pub fn failing_copy_groups(&self) -> Option<String> {
-        self.groups_with(RunnerCause::CopyGroups, " of the copy")
+        self.groups_with(RunnerCause::CopyGroups)
     }
 
-    fn groups_with(&self, cause: RunnerCause, released_suffix: &str) -> Option<String> {
-        if self.cause() != RunnerCause::Unspecified {
-            return (self.cause() == cause).then(|| name_groups(&self.groups));
-        }
-        // Runners before 0.10.0 report only text, and nodes before 0.10.0 pass on only that.
-        let (subject, _) = self.problem.split_once(": ")?;
-        let groups = subject.strip_suffix(released_suffix)?;
-        groups.starts_with("group").then(|| groups.to_owned())
+    fn groups_with(&self, cause: RunnerCause) -> Option<String> {
+        (self.cause() == cause).then(|| name_groups(&self.groups))
     }
 }
 
@@ -34,9 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_text_counts_only_in_a_report_without_a_cause() {
+    fn the_cause_decides_whose_groups_are_failing() {
         let table = [
-            (RunnerCause::Unspecified, Some("group 1"), None),
+            (RunnerCause::Unspecified, None, None),
             (RunnerCause::SourceGroups, Some("groups 2, 4"), None),
             (RunnerCause::CopyGroups, None, Some("groups 2, 4")),
             (RunnerCause::Other, None, None),

@@ -1,7 +1,7 @@
-//! Programs written for a released protocol keep working: everything that `released/` lists still exists,
-//! with the same name, number and type. Additions are allowed.
+//! The protocol stays compatible with the last release, whose programs call the nodes and whose data holds its
+//! numbers: everything that `released/` lists still exists, with the same name, number and type. Additions are allowed.
 //!
-//! At a release, `RELEASE=0.8.0 ci/test.sh released` writes the new list.
+//! At a release, run this test with `RELEASE=0.11.0` to write the new list, and delete the previous one.
 
 use std::{collections::BTreeSet, fs, path::Path};
 

@@ -118,7 +118,6 @@ fn an_archive_that_waits_for_a_group_adds_no_alarm_to_its_outage() {
         Protection { kind: ServiceKind::Archiver.into(), shortfalls, ..Default::default() }
     };
     let mut nodes = cluster();
-    nodes[0].supported_level = 15;
     nodes[0].protections = vec![archive(&[protection::MISSING_GROUPS, protection::BEHIND])];
     nodes[0].alarms = vec![alarm("archive_behind", 0, 0, false)];
     assert_eq!(shown(&nodes), ["archive_behind 0"], "the group is back");

@@ -29,7 +29,7 @@ fn service(kind: ServiceKind, heard_ago_ms: u64, kinds: &[&str]) -> ServiceStatu
 
 fn node(applied_index: u64, protections: Vec<Protection>) -> StatusResponse {
     let groups = vec![GroupStatus { applied_index, ..Default::default() }];
-    StatusResponse { supported_level: FIRST_LEVEL, groups, protections, ..Default::default() }
+    StatusResponse { groups, protections, ..Default::default() }
 }
 
 /// The kinds of the findings of each archive and link.
@@ -46,8 +46,7 @@ fn an_archive_is_judged_by_the_newest_replica_and_a_link_by_the_worst() {
     use ServiceKind::{Archiver, Mirror};
     let behind = || vec![protection(Archiver, &[BEHIND]), protection(Mirror, &[BEHIND])];
     let current = vec![protection(Archiver, &[]), protection(Mirror, &[])];
-    let earlier_release = StatusResponse { supported_level: 14, ..node(9, Vec::new()) };
-    let nodes = [node(1, behind()), node(2, current), node(1, behind()), earlier_release];
+    let nodes = [node(1, behind()), node(2, current), node(1, behind())];
     assert_eq!(found(&nodes), ["archive a: ", "link a: behind"]);
 }
 
@@ -102,8 +101,8 @@ fn a_silent_service_leaves_the_list_with_its_archive_or_link() {
         assert_eq!(count(kind, OVERDUE, empty()), 0);
         assert_eq!(count(kind, HEARD, empty()), 1);
         assert_eq!(count(kind, OVERDUE, node(1, vec![protection(kind, &[BEHIND])])), 1);
-        let earlier_release = StatusResponse { supported_level: 14, ..empty() };
-        assert_eq!(count(kind, OVERDUE, earlier_release), 1);
+        let without_group_0 = StatusResponse::default();
+        assert_eq!(count(kind, OVERDUE, without_group_0), 1);
     }
     assert_eq!(count(Kafka, OVERDUE, empty()), 1);
 }
