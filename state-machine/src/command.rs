@@ -146,7 +146,7 @@ macro_rules! commands {
 
         /// The kinds of all commands.
         pub(crate) const KINDS: &[Kinds] =
-            &[Append::KINDS, &[(AS, FormatLevel::ACCESS)], AccessChange::KINDS, $($name::KINDS,)+];
+            &[Append::KINDS, &[(AS, FormatLevel::V0_7)], AccessChange::KINDS, $($name::KINDS,)+];
 
         impl Command {
             /// Writes the kind and the content.

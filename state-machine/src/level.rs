@@ -18,70 +18,50 @@
 
 use std::fmt;
 
-/// A format level. Groups start at the first.
+use crate::codec::Malformed;
+
+/// A format level. Groups start at the first. No release has used the numbers between the named levels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct FormatLevel(pub u32);
 
 impl FormatLevel {
-    /// The level of the first release.
+    /// The level of release 0.1.0.
     pub const FIRST: Self = Self(1);
-    /// Adds the end of producers, eviction of those that have been idle longest, the group's clock,
-    /// and records that delete their key.
-    pub const PRODUCERS: Self = Self(2);
-    /// Principals: writes are checked against a table of permissions.
-    pub const ACCESS: Self = Self(3);
-    /// Retention trims old records automatically, and batches have the time of the group's clock.
-    pub const RETENTION: Self = Self(4);
-    /// Cursors, and limits on what principals store.
-    pub const CURSORS: Self = Self(5);
-    /// Records that no worker has tried don't count as delivered, and a last delivery is made alone.
-    pub const DELIVERIES: Self = Self(6);
-    /// A clock that catches up makes no record older, and trimmed records stay with the worker that has them.
-    pub const LOSSES: Self = Self(7);
-    /// Only administrators switch enforcement or raise limits; seals; a cursor's state never goes back;
-    /// retention can trim acknowledged records; cursors count dead letters.
-    pub const SEALS: Self = Self(8);
-    /// Copies of logs; archivers' reports and cursors; reads from an archive.
-    pub const COPIES: Self = Self(9);
-    /// Links and mirrors; the action `replicate`; cursors that only record a writer's progress.
-    pub const MIRRORS: Self = Self(10);
-    /// Tables.
-    pub const TABLES: Self = Self(11);
-    /// What Kafka's protocol needs: records' own timestamps and null values, producers that count records, attributes
-    /// of logs, and committed cursors.
-    pub const KAFKA: Self = Self(12);
-    /// Groups can be split, and placed on some of the nodes.
-    pub const SPLITS: Self = Self(13);
-    /// Everything that version 0.9.0 adds; `docs/reference/format-levels.md` lists it.
-    pub const SAFEGUARDS: Self = Self(14);
-    /// Everything that version 0.10.0 adds; `docs/reference/format-levels.md` lists it.
-    pub const SERVICE: Self = Self(15);
+    /// The level of release 0.7.0. It adds the group's clock, the end and the eviction of producers, records that
+    /// delete their key, principals, retention, and cursors.
+    pub const V0_7: Self = Self(7);
+    /// The level of release 0.8.0. It adds seals, queues, dead letters, copies and archives, mirrors, tables, what
+    /// Kafka's protocol needs, splits, and placement.
+    pub const V0_8: Self = Self(13);
+    /// The level of release 0.9.0. It adds rows that expire, compacted topics, packed batches, lineages, and ties.
+    pub const V0_9: Self = Self(14);
+    /// The level of release 0.10.0. It adds the agreed clock, schedules, large records, sponsors, logins, and pages of
+    /// retries.
+    pub const V0_10: Self = Self(15);
+
+    /// The lowest at which a group serves calls. A group below it only applies its entries and raises its level.
+    pub const FLOOR: Self = Self::V0_10;
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::SERVICE;
+    pub const HIGHEST: Self = Self::V0_10;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
     pub fn version(self) -> Option<&'static str> {
         match self {
             Self::FIRST => Some("0.1.0"),
-            Self::PRODUCERS => Some("0.2.0"),
-            Self::ACCESS => Some("0.3.0"),
-            Self::RETENTION => Some("0.4.0"),
-            Self::CURSORS => Some("0.5.0"),
-            Self::DELIVERIES => Some("0.6.0"),
-            Self::LOSSES => Some("0.7.0"),
-            Self::SEALS
-            | Self::COPIES
-            | Self::MIRRORS
-            | Self::TABLES
-            | Self::KAFKA
-            | Self::SPLITS => Some("0.8.0"),
-            Self::SAFEGUARDS => Some("0.9.0"),
-            Self::SERVICE => Some("0.10.0"),
+            Self::V0_7 => Some("0.7.0"),
+            Self::V0_8 => Some("0.8.0"),
+            Self::V0_9 => Some("0.9.0"),
+            Self::V0_10 => Some("0.10.0"),
             _ => None,
         }
     }
 }
+
+const _: () = assert!(FormatLevel::FLOOR.0 <= FormatLevel::HIGHEST.0);
+
+/// Why a group can't be at a level between the named ones: this build lacks the rules of such a level.
+pub(crate) const UNRELEASED: Malformed = Malformed("a format level that no release has used");
 
 impl Default for FormatLevel {
     fn default() -> Self {
@@ -148,74 +128,74 @@ pub enum Form {
 pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Entry, 1, FormatLevel::FIRST),
     // With the leader's tenure.
-    (Form::Entry, 2, FormatLevel::PRODUCERS),
+    (Form::Entry, 2, FormatLevel::V0_7),
     // With an agreed time.
-    (Form::Entry, 3, FormatLevel::SERVICE),
+    (Form::Entry, 3, FormatLevel::V0_10),
     (Form::Group, 1, FormatLevel::FIRST),
     // Begins with the level and the version that it needs, like the rows of all later levels.
-    (Form::Group, 2, FormatLevel::PRODUCERS),
+    (Form::Group, 2, FormatLevel::V0_7),
     (Form::Log, 1, FormatLevel::FIRST),
-    (Form::Log, 2, FormatLevel::FIRST),     // with a read level
-    (Form::Log, 3, FormatLevel::RETENTION), // with any of several additions
-    (Form::Log, 4, FormatLevel::CURSORS),   // with an owner
-    (Form::Log, 5, FormatLevel::SEALS),     // 3, with retention that trims acknowledged records
-    (Form::Log, 6, FormatLevel::SEALS),     // 4, with such retention
-    (Form::Log, 7, FormatLevel::COPIES),    // what concerns copies and archives, then another form
-    (Form::Log, 8, FormatLevel::MIRRORS),   // what concerns other sites, then another form
-    (Form::Log, 9, FormatLevel::TABLES),    // a table's totals, then another form
-    (Form::Log, 11, FormatLevel::KAFKA),    // the version of its attributes, then another form
-    (Form::Attributes, 1, FormatLevel::KAFKA),
-    (Form::Log, 10, FormatLevel::KAFKA), // the index of record times, then another form
+    (Form::Log, 2, FormatLevel::FIRST), // with a read level
+    (Form::Log, 3, FormatLevel::V0_7),  // with any of several additions
+    (Form::Log, 4, FormatLevel::V0_7),  // with an owner
+    (Form::Log, 5, FormatLevel::V0_8),  // 3, with retention that trims acknowledged records
+    (Form::Log, 6, FormatLevel::V0_8),  // 4, with such retention
+    (Form::Log, 7, FormatLevel::V0_8),  // what concerns copies and archives, then another form
+    (Form::Log, 8, FormatLevel::V0_8),  // what concerns other sites, then another form
+    (Form::Log, 9, FormatLevel::V0_8),  // a table's totals, then another form
+    (Form::Log, 11, FormatLevel::V0_8), // the version of its attributes, then another form
+    (Form::Attributes, 1, FormatLevel::V0_8),
+    (Form::Log, 10, FormatLevel::V0_8), // the index of record times, then another form
     (Form::Producer, 1, FormatLevel::FIRST),
-    (Form::Producer, 2, FormatLevel::KAFKA), // counts records
+    (Form::Producer, 2, FormatLevel::V0_8), // counts records
     (Form::Chunk, 1, FormatLevel::FIRST),
     (Form::Mark, 1, FormatLevel::FIRST),
     (Form::Part, 1, FormatLevel::FIRST),
-    (Form::Part, 2, FormatLevel::KAFKA), // counts records, or has their fields 5 or 6
+    (Form::Part, 2, FormatLevel::V0_8), // counts records, or has their fields 5 or 6
     (Form::Record, 1, FormatLevel::FIRST), // value
     (Form::Record, 2, FormatLevel::FIRST), // key
     (Form::Record, 3, FormatLevel::FIRST), // headers
-    (Form::Record, 4, FormatLevel::PRODUCERS), // deletes its key
-    (Form::Record, 5, FormatLevel::KAFKA), // timestamp
-    (Form::Record, 6, FormatLevel::KAFKA), // null value, also in headers
-    (Form::Principal, 1, FormatLevel::ACCESS),
-    (Form::Principal, 2, FormatLevel::CURSORS), // with a limit on what it stores
-    (Form::Principal, 3, FormatLevel::MIRRORS), // with the action `replicate`
-    (Form::Principal, 4, FormatLevel::KAFKA),   // with the action `delegate`
-    (Form::Principal, 5, FormatLevel::SAFEGUARDS), // with a rule about a topic, or the action `view`
-    (Form::Principal, 6, FormatLevel::SAFEGUARDS), // with revoked certificates, or a token's time of issue
-    (Form::Principal, 7, FormatLevel::SERVICE), // with a sponsor, the action `own`, or a prefix `NAME-*`
-    (Form::Principal, 8, FormatLevel::SERVICE), // with logins
-    (Form::Access, 1, FormatLevel::ACCESS),
-    (Form::Cursor, 1, FormatLevel::CURSORS),
-    (Form::Cursor, 2, FormatLevel::SEALS), // with states that were stored without records
-    (Form::Cursor, 3, FormatLevel::SEALS), // with dead letters
-    (Form::Cursor, 4, FormatLevel::KAFKA), // with a commit
-    (Form::Cursor, 5, FormatLevel::SERVICE), // its worker reads compacted records, then another form
-    (Form::Cursors, 1, FormatLevel::CURSORS),
-    (Form::Cursors, 2, FormatLevel::SERVICE), // with the lease of a lock whose cursor was deleted
-    (Form::Archives, 1, FormatLevel::COPIES),
-    (Form::Archives, 2, FormatLevel::SAFEGUARDS), // with partial topics
-    (Form::Archives, 3, FormatLevel::SERVICE),    // with a fingerprint
-    (Form::Archives, 4, FormatLevel::SERVICE),    // with missing groups
-    (Form::Links, 1, FormatLevel::MIRRORS),
-    (Form::Links, 2, FormatLevel::SAFEGUARDS), // with a topic's pattern
-    (Form::Row, 1, FormatLevel::TABLES),
-    (Form::Log, 12, FormatLevel::SAFEGUARDS), // 9, for a table whose rows expire
-    (Form::Part, 3, FormatLevel::SAFEGUARDS), // its records have field 7
-    (Form::Record, 7, FormatLevel::SAFEGUARDS), // time to live
-    (Form::JointStep, 1, FormatLevel::SPLITS),
-    (Form::Placement, 1, FormatLevel::SPLITS),
-    (Form::Ties, 1, FormatLevel::SAFEGUARDS),
-    (Form::Log, 13, FormatLevel::SAFEGUARDS), // its lineage, then another form
-    (Form::Log, 14, FormatLevel::SAFEGUARDS), // its savings, then another form
-    (Form::Part, 4, FormatLevel::SAFEGUARDS), // packed, or with a sent size
-    (Form::Log, 15, FormatLevel::SERVICE),    // how it ages, then another form
-    (Form::Placeholders, 1, FormatLevel::SERVICE),
-    (Form::Row, 2, FormatLevel::SERVICE), // only its head
-    (Form::Retries, 1, FormatLevel::SERVICE),
-    (Form::Log, 16, FormatLevel::SERVICE), // 12, for a schedule
-    (Form::Part, 5, FormatLevel::SERVICE), // with a record of more than 1 MiB
+    (Form::Record, 4, FormatLevel::V0_7), // deletes its key
+    (Form::Record, 5, FormatLevel::V0_8), // timestamp
+    (Form::Record, 6, FormatLevel::V0_8), // null value, also in headers
+    (Form::Principal, 1, FormatLevel::V0_7),
+    (Form::Principal, 2, FormatLevel::V0_7), // with a limit on what it stores
+    (Form::Principal, 3, FormatLevel::V0_8), // with the action `replicate`
+    (Form::Principal, 4, FormatLevel::V0_8), // with the action `delegate`
+    (Form::Principal, 5, FormatLevel::V0_9), // with a rule about a topic, or the action `view`
+    (Form::Principal, 6, FormatLevel::V0_9), // with revoked certificates, or a token's time of issue
+    (Form::Principal, 7, FormatLevel::V0_10), // with a sponsor, the action `own`, or a prefix `NAME-*`
+    (Form::Principal, 8, FormatLevel::V0_10), // with logins
+    (Form::Access, 1, FormatLevel::V0_7),
+    (Form::Cursor, 1, FormatLevel::V0_7),
+    (Form::Cursor, 2, FormatLevel::V0_8), // with states that were stored without records
+    (Form::Cursor, 3, FormatLevel::V0_8), // with dead letters
+    (Form::Cursor, 4, FormatLevel::V0_8), // with a commit
+    (Form::Cursor, 5, FormatLevel::V0_10), // its worker reads compacted records, then another form
+    (Form::Cursors, 1, FormatLevel::V0_7),
+    (Form::Cursors, 2, FormatLevel::V0_10), // with the lease of a lock whose cursor was deleted
+    (Form::Archives, 1, FormatLevel::V0_8),
+    (Form::Archives, 2, FormatLevel::V0_9), // with partial topics
+    (Form::Archives, 3, FormatLevel::V0_10), // with a fingerprint
+    (Form::Archives, 4, FormatLevel::V0_10), // with missing groups
+    (Form::Links, 1, FormatLevel::V0_8),
+    (Form::Links, 2, FormatLevel::V0_9), // with a topic's pattern
+    (Form::Row, 1, FormatLevel::V0_8),
+    (Form::Log, 12, FormatLevel::V0_9), // 9, for a table whose rows expire
+    (Form::Part, 3, FormatLevel::V0_9), // its records have field 7
+    (Form::Record, 7, FormatLevel::V0_9), // time to live
+    (Form::JointStep, 1, FormatLevel::V0_8),
+    (Form::Placement, 1, FormatLevel::V0_8),
+    (Form::Ties, 1, FormatLevel::V0_9),
+    (Form::Log, 13, FormatLevel::V0_9), // its lineage, then another form
+    (Form::Log, 14, FormatLevel::V0_9), // its savings, then another form
+    (Form::Part, 4, FormatLevel::V0_9), // packed, or with a sent size
+    (Form::Log, 15, FormatLevel::V0_10), // how it ages, then another form
+    (Form::Placeholders, 1, FormatLevel::V0_10),
+    (Form::Row, 2, FormatLevel::V0_10), // only its head
+    (Form::Retries, 1, FormatLevel::V0_10),
+    (Form::Log, 16, FormatLevel::V0_10), // 12, for a schedule
+    (Form::Part, 5, FormatLevel::V0_10), // with a record of more than 1 MiB
 ];
 
 /// The meaning of a number.
@@ -400,22 +380,20 @@ mod tests {
         assert!(kinds.iter().zip(1..).all(|((kind, _), expected)| *kind == expected), "{kinds:?}");
         let levels: Vec<_> = kinds.iter().map(|(_, level)| level.0).collect();
         assert!(levels.is_sorted() && levels.last() <= Some(&FormatLevel::HIGHEST.0), "{kinds:?}");
-        let counts = [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13]
-            .map(|level| levels.iter().filter(|of| **of == level).count());
-        assert_eq!(counts, [7, 2, 2, 3, 6, 2, 0, 4, 3, 3, 5, 6, 6]);
+        let counts = [1, 7, 13].map(|level| levels.iter().filter(|of| **of == level).count());
+        assert_eq!(counts, [7, 15, 27]);
     }
 
     #[test]
     fn every_level_names_the_version_that_brought_it() {
-        for level in 1..=FormatLevel::HIGHEST.0 {
-            assert!(FormatLevel(level).version().is_some(), "level {level}");
-        }
-        assert_eq!(FormatLevel(FormatLevel::HIGHEST.0 + 1).version(), None);
+        let numbers = 0..=FormatLevel::HIGHEST.0 + 1;
+        let named: Vec<_> = numbers.filter(|n| FormatLevel(*n).version().is_some()).collect();
+        assert_eq!(named, [1, 7, 13, 14, 15]);
         // Otherwise a message would ask people to install a version that they already run.
         let numbers = |version: &str| -> Vec<u32> {
             version.split('.').map(|n| n.parse().expect("a number")).collect()
         };
-        let newest = FormatLevel::HIGHEST.version().expect("checked above");
+        let newest = FormatLevel::HIGHEST.version().expect("the highest level has a name");
         assert!(numbers(env!("CARGO_PKG_VERSION")) >= numbers(newest));
     }
 }

@@ -67,7 +67,7 @@ limits! {
     /// here.
     Edge MAX_RECORD_BYTES as "record_bytes": usize = 10 * 1024 * 1024;
 
-    /// Largest record below format level 15, bytes.
+    /// Largest record that does not count as large, bytes. A batch with a large record has a stored form of its own.
     Edge MAX_SMALL_RECORD_BYTES: usize = 1024 * 1024;
 
     /// Most headers of one record. A decoded header takes much more memory than a stored one.
@@ -88,13 +88,6 @@ limits! {
     /// Longest record key, bytes. Keys identify things; they are not for payload.
     Edge MAX_KEY_BYTES as "key_bytes": usize = 64 * 1024;
 
-    /// Most headers of one record below format level 14. From that level on,
-    /// [`MAX_RECORD_HEADERS`] applies.
-    Edge MAX_HEADERS: usize = 64;
-
-    /// Names and values of all headers of one record below format level 14, bytes.
-    Edge MAX_HEADER_BYTES: usize = 64 * 1024;
-
     /// Size at which the proposer adds no more commands to an entry, bytes. The costs per entry
     /// hardly matter at 1 MiB, and several such entries still fit into one AppendEntries message.
     Edge TARGET_ENTRY_BYTES: usize = 1024 * 1024;
@@ -108,9 +101,6 @@ limits! {
     /// Bytes of all batches of one multi-append together. With the largest headers, they just fit
     /// into one entry.
     Edge MAX_MULTI_BYTES as "multi_bytes": usize = MAX_ENTRY_BYTES - 64 * 1024;
-
-    /// The same below format level 15, bytes.
-    Edge MAX_SMALL_MULTI_BYTES: usize = 8 * 1024 * 1024 - 64 * 1024;
 
     /// Longest name of a principal, bytes. Names are part of each entry that the principal writes.
     Replicated MAX_PRINCIPAL_NAME_BYTES as "principal_name": usize = 64;
@@ -326,9 +316,8 @@ limits! {
 // Other code relies on these relations.
 const _: () = {
     assert!(MAX_LOG_NAME_BYTES <= u8::MAX as usize, "a name's length is one byte of an entry");
-    assert!(MAX_KEY_BYTES + MAX_HEADER_BYTES < MAX_RECORD_BYTES, "a record can carry a value too");
+    assert!(MAX_KEY_BYTES < MAX_RECORD_BYTES, "a record can carry a value too");
     assert!(MAX_RECORD_BYTES == quorate_packing::MAX_RECORD_BYTES, "unpacking has the same limit");
-    assert!(MAX_HEADERS == quorate_packing::FREE_HEADERS, "records of earlier levels stay valid");
     assert!(MAX_SMALL_RECORD_BYTES == quorate_packing::MAX_SMALL_RECORD_BYTES, "SDKs agree");
     assert!(MAX_LARGE_BATCH_BYTES == quorate_packing::MAX_LARGE_BATCH_BYTES, "SDKs agree");
     assert!(MAX_SMALL_RECORD_BYTES < MAX_BATCH_BYTES, "only a large record needs a large batch");

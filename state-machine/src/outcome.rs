@@ -194,7 +194,7 @@ pub struct LogDescription {
     pub retention: Option<Retention>,
     /// Reads below the start offset are served from the archive.
     pub archive_reads: bool,
-    /// The highest offset that a trim has asked for since [`crate::level::FormatLevel::COPIES`]. Records below it are
+    /// The highest offset that a trim has asked for since [`crate::level::FormatLevel::V0_8`]. Records below it are
     /// not read from an archive either.
     pub trimmed_on_request: Offset,
     /// The label of a copy that is not finished, and so is read-only.

@@ -42,7 +42,7 @@ impl SetPlacement {
 }
 
 impl Replicated for SetPlacement {
-    const KINDS: Kinds = &[(SET, FormatLevel::SPLITS)];
+    const KINDS: Kinds = &[(SET, FormatLevel::V0_8)];
 
     fn encode(&self, out: &mut impl Output) {
         self.write(SET, out);

@@ -116,16 +116,16 @@ impl<V: View> Reader<V> {
         self.group.level
     }
 
-    /// The group's clock; `None` below [`FormatLevel::PRODUCERS`].
+    /// The group's clock; `None` below [`FormatLevel::V0_7`].
     #[must_use]
     pub fn clock(&self) -> Option<TimestampMs> {
-        (self.group.level >= FormatLevel::PRODUCERS).then(|| self.group.clock.now())
+        (self.group.level >= FormatLevel::V0_7).then(|| self.group.clock.now())
     }
 
     /// What the clock would show after an entry with this stamp. It moves only with entries.
     #[must_use]
     pub fn clock_after(&self, stamp: Stamp) -> TimestampMs {
-        if self.group.level < FormatLevel::PRODUCERS {
+        if self.group.level < FormatLevel::V0_7 {
             return self.group.log_time.max(stamp.time);
         }
         let mut clock = self.group.clock;

@@ -19,7 +19,7 @@ mod tests {
     use super::{group::FORMAT_LEVELLED, *};
     use crate::{
         clock::GroupClock,
-        level::FormatLevel,
+        level::{FormatLevel, UNRELEASED},
         types::{
             Digest, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Term, TimestampMs,
             WriterEpoch,
@@ -39,11 +39,13 @@ mod tests {
         };
         assert_eq!(GroupMeta::decode(&group.encode()), Ok(group.clone()));
         let raised = GroupMeta {
-            level: FormatLevel(2),
-            version: "0.2.0".to_owned(),
+            level: FormatLevel::V0_7,
+            version: "0.7.0".to_owned(),
             clock: GroupClock::starting(TimestampMs(1 << 41), Term(3)),
             ..group
         };
+        let unreleased = GroupMeta { level: FormatLevel(8), ..raised.clone() };
+        assert_eq!(GroupMeta::decode(&unreleased.encode()), Err(UNRELEASED.into()));
         assert_eq!(GroupMeta::decode(&raised.encode()), Ok(raised));
         assert_eq!(GroupMeta::decode(&GroupMeta::default().encode()), Ok(GroupMeta::default()));
         let mut log = LogMeta::new(Incarnation(1 << 20), TimestampMs(5));

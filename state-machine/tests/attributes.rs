@@ -57,7 +57,7 @@ fn restore(attributes: Option<Versioned>) -> CopyLogs {
 
 #[test]
 fn they_change_only_at_the_expected_version_and_go_with_their_log() {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     for value in ["first", "ignored"] {
         let Accepted::Created(log, _) = group.ok(create(value)) else { panic!("a log") };
         assert_eq!((log.attributes_version, log.attributes), (1, Some(attributes("first"))));
@@ -83,7 +83,7 @@ fn they_change_only_at_the_expected_version_and_go_with_their_log() {
 
 #[test]
 fn an_append_does_not_write_them() {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(create(&"x".repeat(8000)));
     let at = LogPoint { term: Term(1), index: LogIndex(99) };
     let payload = Some(entry(&append(None, None).into()));
@@ -108,24 +108,40 @@ fn their_limits_are_exact() {
 
 #[test]
 fn a_group_of_an_earlier_level_takes_none() {
-    let mut group = Group::at(FormatLevel::TABLES);
-    let source = SourceLog { attributes: versioned(1, "v"), ..mirrors::source() };
-    group.ok(mirrors::change(mirrors::create(Role::Copy, 0)));
-    let update = Runner::start(&mut group).next(mirrors::update(source, &[]));
-    let commands: [Command; 4] = [
-        create("v").into(),
-        set("v", None).into(),
-        restore(versioned(1, "v")).into(),
-        update.into(),
-    ];
+    let mut group = Group::at(FormatLevel::V0_7);
+    let commands: [Command; 3] =
+        [create("v").into(), set("v", None).into(), restore(versioned(1, "v")).into()];
     for command in commands {
         assert!(matches!(group.run(command), Err(Refused::Undecodable(_))));
     }
 }
 
 #[test]
+fn a_copy_has_the_first_kind_that_can_carry_its_table_and_attributes() {
+    let kind = |command: Command| {
+        let bytes = entry(&command);
+        // The command begins with its length, in four bytes.
+        bytes[bytes.len() - command.encoded_len() + 4]
+    };
+    let mut group = Group::at(FormatLevel::V0_8);
+    group.ok(mirrors::change(mirrors::create(Role::Copy, 0)));
+    let mut runner = Runner::start(&mut group);
+    for (table, attributes, kinds) in [
+        (None, None, [27, 31]),
+        (Some(Limits::default()), None, [35, 36]),
+        (None, versioned(1, "v"), [41, 43]),
+    ] {
+        let mut copy = restore(attributes.clone());
+        copy.logs[0].begin.as_mut().unwrap().table = table;
+        let source = SourceLog { table, attributes, ..mirrors::source() };
+        let update = runner.next(mirrors::update(source, &[]));
+        assert_eq!([kind(copy.into()), kind(update.into())], kinds);
+    }
+}
+
+#[test]
 fn a_restored_log_has_them_with_their_version() {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(restore(versioned(u64::MAX, "v")));
     assert_eq!(group.run(set("early", None)), Err(Refused::ReadOnly(name())));
     group.ok(one(finish(0, false)));
@@ -135,7 +151,7 @@ fn a_restored_log_has_them_with_their_version() {
 
 #[test]
 fn a_mirror_follows_them() {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(mirrors::change(mirrors::create(Role::Copy, 0)));
     let mut runner = Runner::start(&mut group);
     // After a forced promotion, both sites may have counted to the same version, or only this one.

@@ -46,7 +46,7 @@ fn committed(group: &Group) -> Option<(u64, u64)> {
 
 /// As a copy gets it: committed at offset 9 of a log that ends at 4, in epoch 50.
 fn copied() -> Vec<(CursorName, Cursor)> {
-    let mut source = group_at(FormatLevel::KAFKA, None);
+    let mut source = group_at(FormatLevel::V0_8, None);
     source.ok(commit(9, 50));
     let exported = source.state.reader().unwrap().exported(&source.log()).unwrap();
     exported.cursors.into_iter().map(|(name, c)| (name, Cursor::from_copy(c).unwrap())).collect()
@@ -81,7 +81,7 @@ proptest! {
 
     #[test]
     fn a_cursor_has_the_last_commit_of_the_highest_epoch_and_its_lag(steps in vec(step(), 1..20)) {
-        let (mut group, mut model) = (group_at(FormatLevel::KAFKA, None), None::<(u64, u64)>);
+        let (mut group, mut model) = (group_at(FormatLevel::V0_8, None), None::<(u64, u64)>);
         for step in steps {
             match step {
                 Step::Commit { offset, epoch } if model.is_some_and(|(_, last)| last > epoch) => {
@@ -118,7 +118,7 @@ proptest! {
 
 #[test]
 fn a_worker_moves_the_committed_offset_and_loses_its_claim_to_a_commit() {
-    let mut group = group_at(FormatLevel::KAFKA, None);
+    let mut group = group_at(FormatLevel::V0_8, None);
     group.ok(commit(5, 7));
     group.ok(append(None, None));
     let mut ask = claim(CURSOR);
@@ -135,7 +135,7 @@ fn a_worker_moves_the_committed_offset_and_loses_its_claim_to_a_commit() {
 
 #[test]
 fn only_an_ordered_cursor_with_the_prefix_is_committed() {
-    let mut group = group_at(FormatLevel::KAFKA, None);
+    let mut group = group_at(FormatLevel::V0_8, None);
     let other = CommitCursor { id: id("billing"), ..commit(1, 0) };
     let large = CommitCursor { state: vec![0; 4097].into(), ..commit(1, 0) };
     for invalid in [other, large] {
@@ -148,7 +148,7 @@ fn only_an_ordered_cursor_with_the_prefix_is_committed() {
 #[test]
 fn a_queue_trims_what_was_committed_but_nothing_before_a_first_commit() {
     let queue = Retention { trim_acknowledged: true, ..Retention::default() };
-    let mut group = group_at(FormatLevel::KAFKA, Some(queue));
+    let mut group = group_at(FormatLevel::V0_8, Some(queue));
     assert!(matches!(group.run(commit(4, 0)), Err(Refused::CursorUse { .. })));
     group.set_cursor(CURSOR, 0, None);
     assert_eq!(group.retain(), 0);
@@ -161,7 +161,7 @@ fn a_queue_trims_what_was_committed_but_nothing_before_a_first_commit() {
 
 #[test]
 fn a_reader_commits_and_deletes_only_kafka_cursors_and_only_from_their_level_on() {
-    let mut group = group_at(FormatLevel::TABLES, None);
+    let mut group = group_at(FormatLevel::V0_7, None);
     let who = |name| PrincipalName::new(name).unwrap();
     let may = |name, action| {
         let rules = vec![Rule { actions: [action].into_iter().collect(), logs: Logs::All }];
@@ -185,7 +185,7 @@ fn a_reader_commits_and_deletes_only_kafka_cursors_and_only_from_their_level_on(
     assert!(matches!(group.run(by("reader", delete(CURSOR))), Err(Refused::NotAllowed { .. })));
     assert!(matches!(group.run(commit(1, 0)), Err(Refused::Undecodable(_))));
 
-    group.ok(RaiseLevel { level: FormatLevel::KAFKA, version: "0.8.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_8, version: "0.8.0".to_owned() });
     for forbidden in [
         by("writer", commit(1, 0).into()),
         by("writer", delete(CURSOR)),
@@ -201,7 +201,7 @@ fn a_reader_commits_and_deletes_only_kafka_cursors_and_only_from_their_level_on(
 
 #[test]
 fn a_restored_cursor_has_its_offset_and_takes_any_epoch() {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(restore());
     assert_eq!(group.run(commit(1, 1)), Err(Refused::ReadOnly(name())));
     group.ok(one(finish(4, false)));
@@ -211,7 +211,7 @@ fn a_restored_cursor_has_its_offset_and_takes_any_epoch() {
 
 #[test]
 fn a_mirrored_cursor_takes_any_epoch_once_its_site_is_the_source() {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(mirrors::change(mirrors::create(Role::Copy, 0)));
     let mut runner = Runner::start(&mut group);
     let update = LogUpdate { cursors: copied(), ..mirrors::update(mirrors::source(), &[0, 2]) };
@@ -227,10 +227,9 @@ fn a_mirrored_cursor_takes_any_epoch_once_its_site_is_the_source() {
     group.ok(commit(1, 1));
 }
 
-/// A build that knows only that level can't decode the cursor.
 #[test]
 fn a_copy_of_an_earlier_kind_cannot_carry_a_commit() {
-    let mut group = Group::at(FormatLevel::TABLES);
+    let mut group = Group::at(FormatLevel::V0_8);
     let command = Command::from(restore());
     let mut bytes = entry(&command).to_vec();
     // Kind 35 is kind 41 without the version of the attributes at its end.

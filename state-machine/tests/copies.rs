@@ -41,6 +41,10 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn new() -> Self {
+        Self::founded_at(FormatLevel::V0_8)
+    }
+
+    fn founded_at(level: FormatLevel) -> Self {
         let mut this = Self {
             state: Memory::new(),
             items: Vec::new(),
@@ -49,14 +53,19 @@ impl Group {
             agreed_ms: None,
             most_splits: usize::MAX,
         };
-        this.ok(RaiseLevel { level: FormatLevel::COPIES, version: "0.8.0".to_owned() });
+        this.raise(level);
         this
     }
 
     pub(super) fn at(level: FormatLevel) -> Self {
-        let mut this = Self::new();
-        this.ok(RaiseLevel { level, version: "0.8.0".to_owned() });
+        let mut this = Self::founded_at(level.min(FormatLevel::V0_8));
+        this.raise(level);
         this
+    }
+
+    fn raise(&mut self, level: FormatLevel) {
+        let version = level.version().expect("a released level").to_owned();
+        self.ok(RaiseLevel { level, version });
     }
 
     pub(super) fn run(&mut self, command: impl Into<Command>) -> Result<Accepted, Refused> {
@@ -287,7 +296,7 @@ fn a_copy_replaces_only_the_log_that_it_names_and_only_while_that_is_empty() {
         copy.begin.as_mut().unwrap().replaces_empty = Some(incarnation);
         one(copy)
     };
-    let mut group = Group::at(FormatLevel::SERVICE);
+    let mut group = Group::at(FormatLevel::V0_10);
     group.ok(one(begin(0)));
     assert!(matches!(group.run(replacing(COPY)), Err(Refused::LogExists(_))), "it is unfinished");
     group.ok(one(finish(0, false)));

@@ -32,7 +32,7 @@ fn append(epoch: u32, sequence: u64, count: u32, may_resume: bool) -> Append {
 }
 
 fn group() -> Group {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(create_log());
     group
 }
@@ -153,7 +153,7 @@ fn a_producer_that_was_idle_for_two_days_continues_only_if_it_may_resume() {
 
 #[test]
 fn a_group_below_the_level_refuses_it() {
-    let mut group = Group::at(FormatLevel::TABLES);
+    let mut group = Group::at(FormatLevel::V0_7);
     group.ok(create_log());
     assert!(matches!(group.run(append(0, 0, 1, false)), Err(Refused::Undecodable(_))));
     let copy = LogCopy { name: LogName::new("b").unwrap(), batches: copied(), ..begin(10) };
@@ -178,11 +178,11 @@ fn copied() -> Vec<CopiedBatch> {
 
 #[test]
 fn restores_and_mirrors_keep_exactly_once() {
-    let mut restored = Group::at(FormatLevel::KAFKA);
+    let mut restored = Group::at(FormatLevel::V0_8);
     restored.ok(one(LogCopy { batches: copied(), ..begin(10) }));
     restored.ok(one(finish(18, false)));
 
-    let mut mirrored = Group::at(FormatLevel::KAFKA);
+    let mut mirrored = Group::at(FormatLevel::V0_8);
     mirrored.ok(mirrors::change(mirrors::create(Role::Copy, 0)));
     let update = mirrors::update(SourceLog { start: Offset(10), ..mirrors::source() }, &[]);
     let command = Runner::start(&mut mirrored).next(LogUpdate { batches: copied(), ..update });

@@ -74,7 +74,7 @@ fn no_quota_limit_or_policy_refuses_a_publisher_but_each_refuses_a_tenant_that_i
         CreateLog { table: Some(Limits { cleanup, ..Limits::default() }), ..create_log() },
     ];
     for create in logs {
-        let mut group = group(FormatLevel::SERVICE, create);
+        let mut group = group(FormatLevel::V0_10, create);
         publish(&mut group, "gateway", PROGRESS).unwrap();
         group.ok(by("gateway", DeleteCursor { id: id(PROGRESS) }));
         let refused = publish(&mut group, "tenant", PROGRESS).unwrap_err();
@@ -91,9 +91,9 @@ fn no_quota_limit_or_policy_refuses_a_publisher_but_each_refuses_a_tenant_that_i
 #[test]
 fn delegate_allows_nothing_else_and_nothing_below_the_level() {
     let is_not_allowed = |result| matches!(result, Err(Refused::NotAllowed { .. }));
-    let mut old = group(FormatLevel::SAFEGUARDS, create_log());
+    let mut old = group(FormatLevel::V0_9, create_log());
     assert!(is_not_allowed(publish(&mut old, "gateway", PROGRESS)));
-    let mut group = group(FormatLevel::SERVICE, create_log());
+    let mut group = group(FormatLevel::V0_10, create_log());
     assert!(is_not_allowed(publish(&mut group, "gateway", "_progress.other")));
     assert!(is_not_allowed(group.run(by("gateway", append("t", 1)))));
     assert!(is_not_allowed(group.run(by("gateway", offset(1, None)))));
@@ -101,14 +101,14 @@ fn delegate_allows_nothing_else_and_nothing_below_the_level() {
 
 #[test]
 fn a_publisher_never_passes_a_fence() {
-    let mut group = group(FormatLevel::SERVICE, create_log());
+    let mut group = group(FormatLevel::V0_10, create_log());
     group.ok(by("root", Fence { name: log("t"), min_epoch: None, incarnation: None }));
     assert!(matches!(publish(&mut group, "gateway", PROGRESS), Err(Refused::Fenced { .. })));
 }
 
 #[test]
 fn decided_commits_have_cursors_in_a_log_that_has_reached_its_limit() {
-    let mut group = group(FormatLevel::SERVICE, create_log());
+    let mut group = group(FormatLevel::V0_10, create_log());
     group.most_splits = 1;
     let readers = (0..MAX_CURSORS_PER_LOG)
         .map(|n| CommitCursor { id: id(&format!("kafka:{n}")), ..offset(1, None) });
@@ -123,7 +123,7 @@ fn decided_commits_have_cursors_in_a_log_that_has_reached_its_limit() {
 
 #[test]
 fn a_decided_offset_yields_to_a_later_epoch_unless_it_names_that_one() {
-    let mut group = group(FormatLevel::SERVICE, create_log());
+    let mut group = group(FormatLevel::V0_10, create_log());
     group.ok(by("tenant", offset(9, None)));
     let replacing = |epoch| offset(1, Some(Decided { replaces_epoch: epoch }));
     for (principal, epoch) in [("gateway", None), ("gateway", Some(8)), ("tenant", Some(9))] {
@@ -136,7 +136,7 @@ fn a_decided_offset_yields_to_a_later_epoch_unless_it_names_that_one() {
 
 #[test]
 fn only_a_publisher_can_name_the_owner_of_a_new_log() {
-    let mut group = group(FormatLevel::SERVICE, create_log());
+    let mut group = group(FormatLevel::V0_10, create_log());
     for (creator, named, owner) in
         [("gateway", "tenant", "tenant"), ("tenant", "gateway", "tenant")]
     {

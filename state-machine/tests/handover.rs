@@ -21,7 +21,7 @@ const OPEN: LinkChange = LinkChange::Open { term: 2, epoch_floor: WriterEpoch(0)
 const PROMOTE: LinkChange = LinkChange::Promote { term: 2 };
 
 fn origin() -> Group {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.most_splits = 8;
     group.pass(0);
     group.ok(create_log());
@@ -30,7 +30,7 @@ fn origin() -> Group {
 
 /// Its clock of leases is far from that of the origin.
 fn mirror() -> (Group, Runner) {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.pass(0);
     group.ok(change(create(Role::Copy, 0)));
     group.pass(100 * LEASE_MS);

@@ -20,15 +20,15 @@ use crate::{
 
 const LARGE_BYTES: usize = MAX_SMALL_RECORD_BYTES + 1;
 
-fn check(sizes: &[usize]) -> Result<(Batch, FormatLevel), BatchError> {
+fn check(sizes: &[usize]) -> Result<Batch, BatchError> {
     let value = vec![7; sizes.iter().copied().max().unwrap()];
     let records =
         sizes.iter().map(|bytes| RecordRef { value: &value[..*bytes], ..RecordRef::default() });
-    Batch::check(encode(records), None)
+    Batch::validate(encode(records), None)
 }
 
 fn batch(value_bytes: usize) -> Batch {
-    check(&[value_bytes]).unwrap().0
+    check(&[value_bytes]).unwrap()
 }
 
 fn append(batch: Batch) -> Append {
@@ -49,20 +49,22 @@ fn group(level: FormatLevel) -> Group {
 
 #[test]
 fn only_a_batch_of_one_record_may_exceed_4_mib() {
-    let table: [(&[usize], Result<FormatLevel, &str>); 7] = [
-        (&[MAX_SMALL_RECORD_BYTES; 3], Ok(FormatLevel::FIRST)),
-        (&[1, LARGE_BYTES], Ok(FormatLevel::SERVICE)),
-        (&[MAX_BATCH_BYTES], Ok(FormatLevel::SERVICE)),
-        (&[MAX_RECORD_BYTES], Ok(FormatLevel::SERVICE)),
+    // An accepted batch reports whether it has a large record.
+    let table: [(&[usize], Result<bool, &str>); 7] = [
+        (&[MAX_SMALL_RECORD_BYTES; 3], Ok(false)),
+        (&[1, LARGE_BYTES], Ok(true)),
+        (&[MAX_BATCH_BYTES], Ok(true)),
+        (&[MAX_RECORD_BYTES], Ok(true)),
         (&[MAX_RECORD_BYTES + 1], Err("record_bytes")),
         (&[MAX_BATCH_BYTES, 0], Err("batch_bytes")),
         (&[0, MAX_BATCH_BYTES], Err("batch_bytes")),
     ];
     for (sizes, expected) in table {
-        let found = check(sizes).map(|(_, level)| level).map_err(|error| match error {
-            BatchError::Limit(exceeded) => exceeded.limit,
-            other => panic!("{other}"),
-        });
+        let found =
+            check(sizes).map(|batch| batch.fields.has_large_record).map_err(|error| match error {
+                BatchError::Limit(exceeded) => exceeded.limit,
+                other => panic!("{other}"),
+            });
         assert_eq!(found, expected, "{sizes:?}");
     }
 }
@@ -83,13 +85,13 @@ fn the_record_with_the_most_framing_fits_into_a_batch() {
 fn a_large_record_is_appended_and_copied_only_from_level_15_on() {
     let large = batch(LARGE_BYTES);
     let copy = || one(LogCopy { batches: copied(&large), ..begin(0) });
-    let mut old = group(FormatLevel::SAFEGUARDS);
+    let mut old = group(FormatLevel::V0_9);
     assert!(matches!(old.run(copy()), Err(Refused::Undecodable(_))));
     old.ok(mirrors::create_log());
     assert!(matches!(old.run(append(large.clone())), Err(Refused::Undecodable(_))));
     old.ok(append(batch(MAX_SMALL_RECORD_BYTES)));
 
-    let mut new = group(FormatLevel::SERVICE);
+    let mut new = group(FormatLevel::V0_10);
     new.ok(copy());
     assert_eq!(new.log().next_offset, Offset(1));
 }
@@ -100,9 +102,9 @@ fn a_mirrors_command_has_the_level_of_its_large_record() {
     let update = || mirrors::update(SourceLog { relayed: true, ..mirrors::source() }, &[]);
     let reshape = Reshape { earlier: batches.clone(), ..Reshape::default() };
     let cases = [
-        (update(), FormatLevel::SAFEGUARDS),
-        (LogUpdate { batches, ..update() }, FormatLevel::SERVICE),
-        (LogUpdate { reshape, ..update() }, FormatLevel::SERVICE),
+        (update(), FormatLevel::V0_9),
+        (LogUpdate { batches, ..update() }, FormatLevel::V0_10),
+        (LogUpdate { reshape, ..update() }, FormatLevel::V0_10),
     ];
     for (update, level) in cases {
         let command = MirrorLogs {
@@ -114,7 +116,9 @@ fn a_mirrors_command_has_the_level_of_its_large_record() {
             logs: vec![update],
             history: None,
         };
-        assert_eq!(command.level(), level);
+        let outcome = group(FormatLevel::V0_9).run(command);
+        let is_undecodable = matches!(outcome, Err(Refused::Undecodable(_)));
+        assert_eq!(is_undecodable, level > FormatLevel::V0_9, "{outcome:?}");
     }
 }
 
@@ -122,7 +126,7 @@ fn a_mirrors_command_has_the_level_of_its_large_record() {
 fn the_largest_record_keeps_its_bytes_and_its_sent_size() {
     let sent_bytes = Some(MAX_BATCH_BYTES as u32 + 1);
     let largest = batch(MAX_RECORD_BYTES).sent_as(sent_bytes);
-    let mut group = group(FormatLevel::SERVICE);
+    let mut group = group(FormatLevel::V0_10);
     group.ok(mirrors::create_log());
     group.ok(append(largest.clone()));
     let reader = group.state.reader().unwrap();
@@ -133,7 +137,7 @@ fn the_largest_record_keeps_its_bytes_and_its_sent_size() {
 
 #[test]
 fn a_large_compacted_record_has_a_batch_of_its_own() {
-    let mut group = group(FormatLevel::SERVICE);
+    let mut group = group(FormatLevel::V0_10);
     group.ok(create(Some(Limits::default())));
     let large = "v".repeat(MAX_BATCH_BYTES);
     for (key, value) in [("a", "small"), ("b", "small"), ("c", large.as_str()), ("d", "small")] {
@@ -148,7 +152,7 @@ fn a_large_compacted_record_has_a_batch_of_its_own() {
 #[test]
 fn compaction_keeps_the_latest_of_the_largest_records() {
     let values = ["1", "2", "3"].map(|digit| digit.repeat(MAX_RECORD_BYTES - 1));
-    let mut site = Site::topic(FormatLevel::SERVICE, false);
+    let mut site = Site::topic(FormatLevel::V0_10, false);
     site.group.most_splits = 1;
     site.produce(&[("a", Some(&values[0]))]);
     site.produce(&[("b", Some(&values[1]))]);

@@ -91,7 +91,7 @@ fn keys() -> Vec<String> {
 }
 
 fn group() -> Group {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.most_splits = 1;
     group.pass(0);
     group
@@ -136,7 +136,7 @@ fn an_append_and_its_conditions_hold_one_row_at_a_time() {
 #[test]
 fn from_level_15_on_a_deletion_reads_no_large_record() {
     for limits in [Limits::default(), topic()] {
-        let mut group = Group::at(FormatLevel::SERVICE);
+        let mut group = Group::at(FormatLevel::V0_10);
         group.most_splits = 1;
         group.pass(0);
         group.ok(create(Some(limits)));
@@ -182,7 +182,6 @@ fn expiry_and_deletion_by_prefix_end_a_step_after_a_few_large_rows() {
     assert_eq!(group.log().table.unwrap().keys as usize, ROWS - 2 * step);
 }
 
-#[cfg(feature = "rocksdb")]
 #[test]
 fn a_store_divides_small_entries_that_copy_large_rows_among_several_writes() {
     use quorate_state_machine::rocks::{Store, StoreOptions};

@@ -32,7 +32,7 @@ struct Scene {
 impl Scene {
     fn without_log(level: FormatLevel, log: &str, cursor: &str) -> Self {
         let mut group = Group::at(level);
-        group.agreed_ms = (level >= FormatLevel::SERVICE).then_some(NOW);
+        group.agreed_ms = (level >= FormatLevel::V0_10).then_some(NOW);
         group.pass(0);
         let id = CursorId { log: LogName::new(log).unwrap(), ..copies::id(cursor) };
         Self { group, id, attempts: 0 }
@@ -45,12 +45,12 @@ impl Scene {
     }
 
     fn lock() -> Self {
-        Self::new(FormatLevel::SERVICE, "_locks/job", "lock")
+        Self::new(FormatLevel::V0_10, "_locks/job", "lock")
     }
 
     /// A lock whose holder has stored this state.
     fn restored(state: &'static str) -> Self {
-        let mut scene = Self::without_log(FormatLevel::SERVICE, "_locks/job", "lock");
+        let mut scene = Self::without_log(FormatLevel::V0_10, "_locks/job", "lock");
         let cursor = Cursor::from_copy(CursorCopy {
             mode: Mode::Ordered,
             position: Offset(0),
@@ -182,9 +182,9 @@ fn a_lock_that_was_released_or_has_expired_does_not_rest() {
 #[test]
 fn other_cursors_and_earlier_levels_are_free_at_once() {
     for (level, log, cursor) in [
-        (FormatLevel::SERVICE, "orders", "lock"),
-        (FormatLevel::SERVICE, "_locks/job", "reader"),
-        (FormatLevel::SAFEGUARDS, "_locks/job", "lock"),
+        (FormatLevel::V0_10, "orders", "lock"),
+        (FormatLevel::V0_10, "_locks/job", "reader"),
+        (FormatLevel::V0_9, "_locks/job", "lock"),
     ] {
         for drop_claim in DROPS {
             let mut scene = Scene::new(level, log, cursor);
@@ -260,17 +260,17 @@ fn tokens_rise_after_a_deletion_whatever_the_holders_clocks_show() {
 
 #[test]
 fn the_locks_of_earlier_levels_end_after_the_upgrade() {
-    let mut scene = Scene::new(FormatLevel::SAFEGUARDS, "_locks/job", "lock");
+    let mut scene = Scene::new(FormatLevel::V0_9, "_locks/job", "lock");
     assert!(scene.exists_after(2 * IDLE_MS));
-    scene.group.ok(RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() });
+    scene.group.ok(RaiseLevel { level: FormatLevel::V0_10, version: "0.10.0".to_owned() });
     assert!(scene.exists_after(IDLE_MS / 2));
     assert!(!scene.exists_after(2 * IDLE_MS));
 }
 
 #[test]
 fn a_deleted_lock_leaves_no_row_and_other_logs_stay() {
-    assert!(Scene::new(FormatLevel::SERVICE, "orders", "lock").exists_after(2 * IDLE_MS));
-    let mut scene = Scene::without_log(FormatLevel::SERVICE, "_locks/job", "lock");
+    assert!(Scene::new(FormatLevel::V0_10, "orders", "lock").exists_after(2 * IDLE_MS));
+    let mut scene = Scene::without_log(FormatLevel::V0_10, "_locks/job", "lock");
     let keys = |scene: &Scene| -> Vec<Vec<u8>> {
         let all = scene.group.state.rows().map(|(key, _)| key.to_vec());
         all.filter(|key| ![MARK, TERM_MARK].contains(&key[0])).collect()
@@ -287,10 +287,10 @@ fn a_deleted_lock_leaves_no_row_and_other_logs_stay() {
 fn whoever_may_fence_a_lock_may_create_it_from_the_level_that_deletes_it() {
     let kept = Some(Retention { max_bytes: Some(50), ..Retention::default() });
     for (level, name, retention, is_allowed) in [
-        (FormatLevel::SERVICE, "_locks/job", None, true),
-        (FormatLevel::SERVICE, "_locks/job", kept, false),
-        (FormatLevel::SERVICE, "job", None, false),
-        (FormatLevel::SAFEGUARDS, "_locks/job", None, false),
+        (FormatLevel::V0_10, "_locks/job", None, true),
+        (FormatLevel::V0_10, "_locks/job", kept, false),
+        (FormatLevel::V0_10, "job", None, false),
+        (FormatLevel::V0_9, "_locks/job", None, false),
     ] {
         let mut group = Group::closed_at(level);
         let user = may(&[Action::Read, Action::Fence], "*", Quotas::default());

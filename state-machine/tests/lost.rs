@@ -54,7 +54,7 @@ fn damaged(group: &Group, key: BatchKey) -> Memory {
 
 #[test]
 fn only_the_lost_batch_changes_and_replicas_agree_whatever_their_damage() {
-    let mut group = filled(FormatLevel::SERVICE);
+    let mut group = filled(FormatLevel::V0_10);
     let before = group.log();
     let key = key(&group, 2);
     let mut other = damaged(&group, key);
@@ -72,7 +72,7 @@ fn only_the_lost_batch_changes_and_replicas_agree_whatever_their_damage() {
 
 #[test]
 fn a_state_says_exactly_what_it_lacks() {
-    let group = filled(FormatLevel::SERVICE);
+    let group = filled(FormatLevel::V0_10);
     let intact = |offset| Holding::Intact(key(&group, offset));
     let key = key(&group, 2);
     let other = damaged(&group, key);
@@ -86,7 +86,7 @@ fn a_state_says_exactly_what_it_lacks() {
 
 #[test]
 fn a_damaged_batch_is_recognised_in_its_entry() {
-    let group = filled(FormatLevel::SERVICE);
+    let group = filled(FormatLevel::V0_10);
     let key = key(&group, 2);
     let wanted = damaged(&group, key).reader().unwrap().fingerprint(&key).unwrap();
     let mut found = Vec::new();
@@ -100,7 +100,7 @@ fn a_damaged_batch_is_recognised_in_its_entry() {
 
 /// Batches a millisecond apart. The one at offset 6 is sent twice.
 fn spread_over_time() -> Group {
-    let mut group = Group::at(FormatLevel::SERVICE);
+    let mut group = Group::at(FormatLevel::V0_10);
     group.agreed_ms = Some(crate::copies::NOW);
     group.pass(5);
     group.ok(create_log());
@@ -157,7 +157,7 @@ fn batches_without_headers_are_found_between_their_neighbours_unless_that_is_unc
 
 #[test]
 fn trims_pass_through_placeholders_for_several_batches() {
-    let mut group = filled(FormatLevel::SERVICE);
+    let mut group = filled(FormatLevel::V0_10);
     let merged = BatchKey { last_offset: Offset(5), ..key(&group, 6) };
     for _repeated in 0..2 {
         group.ok(give_up(2, merged));
@@ -171,14 +171,14 @@ fn trims_pass_through_placeholders_for_several_batches() {
 
 #[test]
 fn a_lower_level_refuses_it() {
-    let mut group = filled(FormatLevel::SAFEGUARDS);
+    let mut group = filled(FormatLevel::V0_9);
     let command = give_up(2, key(&group, 2));
     assert!(matches!(group.run(command), Err(Refused::Undecodable(_))));
 }
 
 /// A table, or a topic with this policy. Its second batch has the offsets 2 to 4.
 fn table(policy: Option<Policy>) -> Group {
-    let mut group = Group::at(FormatLevel::SERVICE);
+    let mut group = Group::at(FormatLevel::V0_10);
     group.ok(tables::create(Some(Limits::default())));
     if let Some(policy) = policy {
         group.ok(set_policy(policy));
@@ -241,7 +241,7 @@ fn a_table_keeps_all_rows_and_shows_no_placeholder() {
 
 #[test]
 fn intact_records_without_rows_are_not_compacted() {
-    let mut group = filled(FormatLevel::SERVICE);
+    let mut group = filled(FormatLevel::V0_10);
     let command = compacting(&group, 2, 4);
     assert!(matches!(group.run(command.clone()), Err(Refused::NotGivenUp { .. })));
     for policy in [Policy::Delete, Policy::Compact] {

@@ -33,7 +33,6 @@ mod size_limits;
 mod skips;
 mod splits;
 mod sponsors;
-#[cfg(feature = "rocksdb")]
 mod stream;
 mod tables;
 mod ties;

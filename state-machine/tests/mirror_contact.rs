@@ -12,7 +12,7 @@ use crate::{
 const HOUR: u64 = 3_600_000;
 
 fn source(max_loss_ms: u64) -> Group {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.pass(0);
     group.ok(change(create(Role::Source, max_loss_ms)));
     group.ok(create_log());
@@ -84,7 +84,7 @@ fn bounds(group: &Group) -> (u64, u64) {
 
 #[test]
 fn a_suspended_bound_returns_when_the_mirror_has_rejoined_and_is_current() {
-    let mut group = promoted(FormatLevel::SERVICE);
+    let mut group = promoted(FormatLevel::V0_10);
     let before_rejoin = confirmation(&group);
     group.ok(before_rejoin.clone());
     group.ok(change(LinkChange::Rejoined { term: 2 }));
@@ -118,16 +118,16 @@ fn a_suspended_bound_ends_only_on_request() {
         ("a new bound", limits(7), (7, 0)),
         ("no bound", LinkChange::Suspend { max_loss_ms: 0 }, (0, 0)),
     ] {
-        let mut group = promoted(FormatLevel::SERVICE);
+        let mut group = promoted(FormatLevel::V0_10);
         group.ok(change(next));
         assert_eq!(bounds(&group), expected, "{what}");
     }
-    assert_eq!(bounds(&promoted(FormatLevel::SAFEGUARDS)), (0, 0), "that level has no such row");
+    assert_eq!(bounds(&promoted(FormatLevel::V0_9)), (0, 0), "that level has no such row");
 }
 
 #[test]
 fn a_new_peer_leaves_the_bound_suspended_until_it_is_current() {
-    let mut group = Group::at(FormatLevel::SERVICE);
+    let mut group = Group::at(FormatLevel::V0_10);
     group.ok(change(create(Role::Source, 1000)));
     group.ok(change(LinkChange::Suspend { max_loss_ms: 7 }));
     assert_eq!(bounds(&group), (1000, 0), "a bound in force stays");

@@ -57,7 +57,7 @@ fn request(group: &mut Group, patterns: &str, update: LogUpdate) -> MirrorLogs {
 
 #[test]
 fn a_link_bounds_and_seals_partitions_but_no_log_that_only_has_such_a_name() {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.pass(0);
     group.ok(partition("a/1"));
     group.ok(plain("a/2"));
@@ -79,7 +79,7 @@ fn a_link_bounds_and_seals_partitions_but_no_log_that_only_has_such_a_name() {
 
 #[test]
 fn a_runner_neither_replaces_nor_deletes_a_log_of_the_copys_own_site() {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.ok(plain("a/1"));
     group.ok(change("a/#", create(Role::Copy, 0)));
     let other = LogUpdate { name: plain("a/1").name, ..update(source(), &[]) };
@@ -92,7 +92,7 @@ fn a_runner_neither_replaces_nor_deletes_a_log_of_the_copys_own_site() {
 
 #[test]
 fn an_extension_drops_no_pattern_and_takes_no_log_and_ends_the_run_and_its_proofs() {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.ok(change("a b", create(Role::Copy, 0)));
     let copy = request(&mut group, "a b", update(source(), &[0]));
     group.ok(copy);
@@ -112,21 +112,21 @@ fn an_extension_drops_no_pattern_and_takes_no_log_and_ends_the_run_and_its_proof
 
 #[test]
 fn a_released_level_has_no_topics_pattern() {
-    let answer = Group::at(FormatLevel::SPLITS).run(change("a/#", create(Role::Source, 0)));
+    let answer = Group::at(FormatLevel::V0_8).run(change("a/#", create(Role::Source, 0)));
     assert!(matches!(answer, Err(Refused::Undecodable(_))), "{answer:?}");
 }
 
 #[test]
 fn the_gateways_logs_leave_their_link_when_the_level_rises() {
     const LOG: &str = "_kafka/groups/0";
-    let mut group = Group::at(FormatLevel::SPLITS);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(change("*", create(Role::Copy, 0)));
     let copied = LogUpdate { name: plain(LOG).name, ..update(source(), &[]) };
     let copy = request(&mut group, "*", copied.clone());
     group.ok(copy);
     assert!(matches!(group.run(append_to(LOG)), Err(Refused::Mirrored { .. })));
 
-    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() });
     let delete = request(&mut group, "*", LogUpdate { source: None, ..copied });
     group.ok(delete);
     group.ok(change("*", LinkChange::Seal { term: 2 }));

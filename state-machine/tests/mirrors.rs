@@ -84,7 +84,7 @@ pub(super) fn update(source: SourceLog, firsts: &[u64]) -> LogUpdate {
 
 fn group() -> Group {
     let mut group = Group::new();
-    group.ok(RaiseLevel { level: FormatLevel::MIRRORS, version: "0.8.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_8, version: "0.8.0".to_owned() });
     group
 }
 
@@ -442,7 +442,7 @@ fn a_principal_with_some_patterns_runs_a_link_but_displaces_nobody() {
     let start = || change(LinkChange::StartRun);
     assert!(!may(&mut group, "narrow", start()), "nodes of 0.9.0 would refuse it");
 
-    group.ok(RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_10, version: "0.10.0".to_owned() });
     assert!(!may(&mut group, "stranger", start()));
     assert!(may(&mut group, "narrow", start()), "the link has had no runner");
     assert!(may(&mut group, "narrow", start()), "it replaces its own run");

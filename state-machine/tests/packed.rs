@@ -54,7 +54,7 @@ fn append(batch: Batch, sequence: Option<u64>) -> Append {
 
 /// A partition with ten packed batches of two records.
 fn partition() -> Site {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, false);
+    let mut site = Site::topic(FormatLevel::V0_9, false);
     for n in 0..10 {
         site.ok(append(sent(2 * n), None));
     }
@@ -79,7 +79,7 @@ fn rows(site: &Site) -> Vec<StoredRow> {
 
 #[test]
 fn a_retry_is_recognized_however_it_is_packed() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, false);
+    let mut site = Site::topic(FormatLevel::V0_9, false);
     for (sequence, [first, retry]) in (0..).zip([[packed(0), plain(0)], [plain(0), packed(0)]]) {
         site.ok(append(first, Some(sequence)));
         let answer = site.ok(append(retry, Some(sequence)));
@@ -91,7 +91,7 @@ fn a_retry_is_recognized_however_it_is_packed() {
 
 #[test]
 fn a_lower_level_and_a_wrong_checksum_are_refused() {
-    let mut old = Site::topic(FormatLevel::SPLITS, false);
+    let mut old = Site::topic(FormatLevel::V0_8, false);
     for batch in [packed(0), plain(0).sent_as(Some(SENT_BYTES))] {
         assert!(matches!(old.run(append(batch, None)), Err(Refused::Undecodable(_))));
     }
@@ -122,12 +122,9 @@ fn a_copy_keeps_a_batch_packed_unless_it_is_a_table() {
     let copy = Command::from(copies::one(copy));
     let body = sent(0).body;
     assert_eq!(copy.plain_len() - copy.encoded_len(), body.plain_len() - body.stored_len());
-    assert!(matches!(
-        Group::at(FormatLevel::SPLITS).run(copy.clone()),
-        Err(Refused::Undecodable(_))
-    ));
+    assert!(matches!(Group::at(FormatLevel::V0_8).run(copy.clone()), Err(Refused::Undecodable(_))));
 
-    let mut site = Site::empty(FormatLevel::SAFEGUARDS);
+    let mut site = Site::empty(FormatLevel::V0_9);
     assert_eq!(site.run(copies::one(table)), Err(Refused::PackedForTable(name())));
     site.ok(copy);
     let stored = rows(&site)[0].batch(site.log().incarnation, Offset(0)).unwrap();
@@ -155,7 +152,7 @@ fn a_topic_and_its_plain_copy_are_trimmed_by_the_sent_size() {
 
 #[test]
 fn a_log_counts_plain_bytes_unless_it_is_in_a_topic() {
-    let mut site = Site::empty(FormatLevel::SAFEGUARDS);
+    let mut site = Site::empty(FormatLevel::V0_9);
     site.ok(mirrors::create_log());
     site.ok(limit(25_000, OnFull::TrimOldest));
     for _ in 0..3 {
@@ -220,7 +217,7 @@ fn damage_is_found_and_a_plain_batch_from_an_archive_gets_the_same_key() {
 /// The bytes can't be unpacked, which also shows that apply doesn't try.
 #[test]
 fn the_stored_forms_are_frozen() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, false);
+    let mut site = Site::topic(FormatLevel::V0_9, false);
     for packing in [Packing::Zstd, Packing::Kafka] {
         let body = Body::Packed(Packed::new(packing, Bytes::from_static(b"abc"), 1000));
         site.ok(append(Batch { body, crc32c: 0x0403_0201, ..sent(0) }, None));

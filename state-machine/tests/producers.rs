@@ -80,11 +80,11 @@ impl Group {
 
     fn raise(&mut self) {
         let raise = Command::RaiseLevel(RaiseLevel {
-            level: FormatLevel::PRODUCERS,
-            version: "0.2.0".to_owned(),
+            level: FormatLevel::V0_7,
+            version: "0.7.0".to_owned(),
         });
         let outcomes = self.apply(&[raise]);
-        assert_eq!(outcomes[0].result, Ok(Accepted::Raised(FormatLevel::PRODUCERS)));
+        assert_eq!(outcomes[0].result, Ok(Accepted::Raised(FormatLevel::V0_7)));
     }
 
     fn remembered(&self) -> u64 {
@@ -141,7 +141,7 @@ fn the_clock_of_a_new_group_counts_the_time_before_its_first_use() {
     // Entries that were built before the level rose have no tenure.
     for in_flight in 0..3 {
         let mut group = Group::new();
-        let raise = RaiseLevel { level: FormatLevel::SEALS, version: "0.8.0".to_owned() };
+        let raise = RaiseLevel { level: FormatLevel::V0_8, version: "0.8.0".to_owned() };
         group.apply(&[raise.into()]);
         (0..in_flight).for_each(|sequence| drop(group.apply(&[append(2, sequence)])));
         let clock = |group: &Group| group.state.reader().expect("sound state").clock();

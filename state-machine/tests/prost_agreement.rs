@@ -7,8 +7,7 @@ use prost::Message;
 use quorate_state_machine::{
     batch::{self, BatchError, Fields, RecordRef, RecordView},
     limits::{
-        MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_KEY_BYTES, MAX_RECORD_BYTES,
-        MAX_SMALL_RECORD_BYTES,
+        MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_SMALL_RECORD_BYTES,
     },
     types::Batch,
 };
@@ -282,7 +281,7 @@ fn limits_are_checked_at_their_boundary() {
     assert_eq!(limit(vec![key(MAX_KEY_BYTES)]), None);
     assert_eq!(limit(vec![key(MAX_KEY_BYTES + 1)]), Some("key_bytes"));
     let headers = |n: usize| Record { headers: vec![Header::default(); n], ..Record::default() };
-    let most_headers = MAX_HEADERS + MAX_SMALL_RECORD_BYTES / 8;
+    let most_headers = quorate_packing::FREE_HEADERS + MAX_SMALL_RECORD_BYTES / 8;
     assert_eq!(limit(vec![headers(most_headers)]), None);
     assert_eq!(limit(vec![headers(most_headers + 1)]), Some("record_headers"));
     assert_eq!(limit(vec![value(0); MAX_BATCH_RECORDS]), None);
@@ -298,18 +297,4 @@ fn limits_are_checked_at_their_boundary() {
     let record = |n| Record { headers: vec![header(1000), header(n)], ..Record::default() };
     assert_eq!(limit(vec![record(MAX_RECORD_BYTES - 1000)]), None);
     assert_eq!(limit(vec![record(MAX_RECORD_BYTES - 999)]), Some("record_bytes"));
-}
-
-#[test]
-fn headers_that_earlier_releases_refuse_need_level_14() {
-    let level = |count: usize, bytes: usize| {
-        let header = Header { value: vec![1; bytes], ..Header::default() };
-        let records = vec![Record { headers: vec![header; count], ..Record::default() }];
-        let (_, level) =
-            Batch::check(RecordBatch { records }.encode_to_vec().into(), None).unwrap();
-        level.0
-    };
-    assert_eq!(level(MAX_HEADERS, 1024), 1);
-    assert_eq!(level(MAX_HEADERS, 1025), 14);
-    assert_eq!(level(MAX_HEADERS + 1, 0), 14);
 }

@@ -36,7 +36,7 @@ fn append(records: Vec<Record>) -> Append {
 }
 
 fn group() -> Group {
-    let mut group = Group::at(FormatLevel::KAFKA);
+    let mut group = Group::at(FormatLevel::V0_8);
     group.ok(create_log());
     group
 }
@@ -128,8 +128,7 @@ fn the_fields_need_their_level_and_rows_and_copies_keep_them() {
     let row = Row::new(Offset(0), TimestampMs(1), record.clone()).unwrap();
     copy.rows = Rows { reset: true, rows: vec![row], complete: true };
 
-    let mut group = Group::at(FormatLevel::TABLES);
-    group.ok(CreateLog { table: Some(Limits::default()), ..create_log() });
+    let mut group = Group::at(FormatLevel::V0_7);
     let null = Record { null_value: true, ..Record::default() };
     for command in
         [append(vec![keyed.clone()]).into(), append(vec![null]).into(), one(copy.clone()).into()]
@@ -138,7 +137,8 @@ fn the_fields_need_their_level_and_rows_and_copies_keep_them() {
         assert!(matches!(group.run(command), Err(Refused::Undecodable(_))));
     }
 
-    group.ok(RaiseLevel { level: FormatLevel::KAFKA, version: "0.8.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_8, version: "0.8.0".to_owned() });
+    group.ok(CreateLog { table: Some(Limits::default()), ..create_log() });
     let append = append(vec![keyed]);
     let batch = &append.parts[0].batch;
     copy.batches = vec![CopiedBatch::new(Offset(1), TimestampMs(NOW), None, None, None, batch)];

@@ -59,7 +59,7 @@ impl Queue {
 
     /// Every fourth of [`RECORDS`] jobs waits for an hour, and the others are done.
     fn waiting() -> Self {
-        let mut this = Self::new(FormatLevel::SERVICE, RECORDS);
+        let mut this = Self::new(FormatLevel::V0_10, RECORDS);
         assert_eq!(this.work(|offset| offset % 4 == 1).len() as u64, RECORDS);
         assert!(this.stored_rows(RETRIES) > 0);
         this
@@ -162,11 +162,11 @@ fn waiting_retries_hold_up_no_other_job_and_come_when_they_are_due() {
 
 #[test]
 fn an_earlier_level_keeps_its_limit_and_reports_it() {
-    let mut queue = Queue::new(FormatLevel::SAFEGUARDS, RECORDS);
+    let mut queue = Queue::new(FormatLevel::V0_9, RECORDS);
     let handed = queue.work(|offset| offset % 4 == 1).len() as u64;
     assert!(handed < RECORDS && queue.described().jobs.is_full && queue.stored_rows(RETRIES) == 0);
 
-    queue.group.ok(RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() });
+    queue.group.ok(RaiseLevel { level: FormatLevel::V0_10, version: "0.10.0".to_owned() });
     assert_eq!(queue.claim(1).claim, None, "this claim moves the retries to pages");
     assert_eq!(queue.work(|_| false).len() as u64, RECORDS - handed);
 }
@@ -198,10 +198,10 @@ fn moving_or_deleting_a_cursor_or_its_log_removes_the_pages() {
 fn a_restore_has_the_retries_and_their_attempts() {
     let (cursors, _) = Queue::waiting().exported();
     let copy = copies::one(LogCopy { batches: vec![copied_batch()], cursors, ..copies::begin(0) });
-    let mut earlier = Group::at(FormatLevel::SAFEGUARDS);
+    let mut earlier = Group::at(FormatLevel::V0_9);
     assert!(matches!(earlier.run(copy.clone()), Err(Refused::Undecodable(_))));
 
-    let mut restored = Queue::over(Group::at(FormatLevel::SERVICE));
+    let mut restored = Queue::over(Group::at(FormatLevel::V0_10));
     restored.group.ok(copy);
     restored.group.ok(copies::one(copies::finish(RECORDS, false)));
     assert_eq!(restored.described().cursor.position, Offset(1));
@@ -215,7 +215,7 @@ struct Mirror {
 
 impl Mirror {
     fn of(origin: &Queue) -> Self {
-        let mut queue = Queue::over(Group::at(FormatLevel::SERVICE));
+        let mut queue = Queue::over(Group::at(FormatLevel::V0_10));
         queue.attempts = 1 << 32;
         queue.group.ok(change(create(Role::Copy, 0)));
         queue.group.pass(100 * HOUR_MS);
@@ -299,7 +299,7 @@ fn only_a_claim_that_changes_nothing_is_answered_without_an_entry() {
 #[test]
 fn a_record_that_arrives_after_an_idle_workers_lease_has_all_its_attempts() {
     for (silent_ms, deliveries) in [(LEASE_MS / 2, 2), (2 * LEASE_MS, 1)] {
-        let mut queue = Queue::over(Group::at(FormatLevel::SERVICE));
+        let mut queue = Queue::over(Group::at(FormatLevel::V0_10));
         queue.group.agreed_ms = Some(NOW);
         queue.group.ok(create_log());
         let claim = |queue: &mut Queue| {

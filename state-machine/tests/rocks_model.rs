@@ -1,7 +1,6 @@
 //! The store in RocksDB agrees with the reference model: in every outcome, every read and every
 //! replicated row. That holds for all ways to split the entries into batches, with flushes,
 //! crashes, snapshots, restarts and compactions between them.
-#![cfg(feature = "rocksdb")]
 
 use crate::stream;
 

@@ -28,7 +28,7 @@ fn limits(default_ttl_ms: Option<u64>) -> Limits {
 }
 
 fn group() -> Group {
-    let mut group = Group::at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::at(FormatLevel::V0_9);
     group.pass(0);
     group
 }
@@ -131,7 +131,7 @@ proptest! {
         let mut now = NOW;
         for (number, step) in steps.into_iter().enumerate() {
             if number == upgrade_at {
-                let upgrade = RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() };
+                let upgrade = RaiseLevel { level: FormatLevel::V0_10, version: "0.10.0".to_owned() };
                 group.run_at(upgrade, now).unwrap();
             }
             let keys_and_end = model.len() as u64 + group.log().next_offset.0;
@@ -228,7 +228,7 @@ fn a_time_to_live_needs_a_table_and_the_level() {
     let expiring = || put(vec![record("k", Some(1))]);
     assert_eq!(plain.run(expiring()), Err(Refused::TtlWithoutTable(name())));
 
-    let mut old = Group::at(FormatLevel::SPLITS);
+    let mut old = Group::at(FormatLevel::V0_8);
     assert!(matches!(old.run(create(Some(limits(Some(1))))), Err(Refused::Undecodable(_))));
     old.ok(create(Some(limits(None))));
     assert!(matches!(old.run(expiring()), Err(Refused::Undecodable(_))));

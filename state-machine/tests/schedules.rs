@@ -43,7 +43,7 @@ fn create_schedule(log: &str) -> CreateLog {
 }
 
 fn site(retention: Option<Retention>) -> Group {
-    let mut group = Group::at(FormatLevel::SERVICE);
+    let mut group = Group::at(FormatLevel::V0_10);
     group.agreed_ms = Some(NOW);
     group.pass(0);
     group.ok(CreateLog { retention, ..create(JOBS) });

@@ -34,7 +34,7 @@ fn is_due(group: &Group) -> bool {
 
 #[test]
 fn a_log_is_due_past_one_percent_and_is_then_trimmed_to_its_limit() {
-    for (level, appends) in [(FormatLevel::SAFEGUARDS, 1), (FormatLevel::SERVICE, 3)] {
+    for (level, appends) in [(FormatLevel::V0_9, 1), (FormatLevel::V0_10, 3)] {
         for limits_bytes in [false, true] {
             let mut group = filled(level);
             let max_bytes = limits_bytes.then_some(group.log().stored_bytes);
@@ -54,7 +54,7 @@ fn a_log_is_due_past_one_percent_and_is_then_trimmed_to_its_limit() {
 
 #[test]
 fn a_new_limit_is_enforced_exactly() {
-    let mut group = filled(FormatLevel::SERVICE);
+    let mut group = filled(FormatLevel::V0_10);
     limit(&mut group, Retention { max_records: Some(398), ..Retention::default() });
     assert!(is_due(&group));
     assert_eq!(group.retain(), 2);
@@ -62,7 +62,7 @@ fn a_new_limit_is_enforced_exactly() {
 
 #[test]
 fn a_limit_that_refuses_appends_is_exact() {
-    let mut group = filled(FormatLevel::SERVICE);
+    let mut group = filled(FormatLevel::V0_10);
     let on_full = OnFull::RefuseAppends;
     limit(&mut group, Retention { max_records: Some(401), on_full, ..Retention::default() });
     assert!(matches!(group.run(append(None, None)), Err(Refused::LogFull { .. })));

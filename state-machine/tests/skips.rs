@@ -23,7 +23,7 @@ fn ten_hours() -> Option<Retention> {
 }
 
 fn site() -> Group {
-    let mut group = Group::at(FormatLevel::SERVICE);
+    let mut group = Group::at(FormatLevel::V0_10);
     group.agreed_ms = Some(NOW);
     group.pass(0);
     group.ok(MarkDigest);

@@ -44,7 +44,7 @@ fn release(group: u32, is_last: bool) -> Split {
 }
 
 fn with_two_logs() -> Group {
-    let mut group = Group::at(FormatLevel::SPLITS);
+    let mut group = Group::at(FormatLevel::V0_8);
     for name in [log_of(0), log_of(1)] {
         group.ok(CreateLog { name: name.clone(), ..create_log() });
         group.ok(append_to(&[name], Some(0)));
@@ -157,7 +157,7 @@ fn both_sides_keep_a_link_for_their_own_logs_and_need_a_new_run() {
     for (own, other) in [(0, 1), (1, 0)] {
         let copy =
             |group| LogUpdate { name: log_of(group), ..mirrors::update(mirrors::source(), &[0]) };
-        let mut group = Group::at(FormatLevel::SPLITS);
+        let mut group = Group::at(FormatLevel::V0_8);
         group.ok(mirrors::change(mirrors::create(Role::Copy, 0)));
         let mut runner = mirrors::Runner::start(&mut group);
         group.ok(runner.next(LogUpdate { partial: true, ..copy(other) }));
@@ -179,10 +179,10 @@ fn both_sides_keep_a_link_for_their_own_logs_and_need_a_new_run() {
 
 #[test]
 fn an_earlier_level_and_the_limit_forbid_a_split() {
-    let earlier = announce(&mut Group::at(FormatLevel::KAFKA), false);
+    let earlier = announce(&mut Group::at(FormatLevel::V0_7), false);
     assert!(matches!(earlier, Err(Refused::Undecodable(_))));
     let too_many = step(0, MAX_GROUPS, SplitStep::Announce { force: true, heir: 0 });
-    assert_eq!(Group::at(FormatLevel::SPLITS).run(too_many), Err(Refused::SplitOutOfTurn));
+    assert_eq!(Group::at(FormatLevel::V0_8).run(too_many), Err(Refused::SplitOutOfTurn));
 }
 
 #[test]
@@ -212,7 +212,7 @@ fn an_heir_takes_all_logs_and_excludes_an_ordinary_split() {
 
 #[test]
 fn a_placement_map_replaces_only_the_one_that_it_was_made_from() {
-    let mut group = Group::at(FormatLevel::SPLITS);
+    let mut group = Group::at(FormatLevel::V0_8);
     let tries = [(2, "early"), (1, "first"), (1, "rival"), (2, "second"), (2, "late")];
     let accepted =
         tries.map(|(revision, map)| group.run(SetPlacement { revision, map: map.into() }).is_ok());
@@ -243,7 +243,7 @@ proptest! {
         let phase = [Phase::Whole, Phase::Announced(index), Phase::Divided, Phase::Releasing][kind % 4];
         let (group, ancestors) = (GroupId(group), vec![(GroupId(group / 2), index); kind]);
         let share = Share { group, modulus: MAX_GROUPS, heir: group.0 / 2, phase, divided_at: index, ancestors };
-        let row = GroupMeta { level: FormatLevel::SPLITS, share: Some(share.into()), ..GroupMeta::default() };
+        let row = GroupMeta { level: FormatLevel::V0_8, share: Some(share.into()), ..GroupMeta::default() };
         prop_assert_eq!(GroupMeta::decode(&row.encode()), Ok(row));
     }
 }

@@ -98,7 +98,7 @@ impl Group {
 
 /// `team` has created `lead`, and that has created `app`.
 fn family(quotas: Quotas) -> Group {
-    let mut group = Group::closed_at(FormatLevel::SERVICE);
+    let mut group = Group::closed_at(FormatLevel::V0_10);
     for (caller, name) in [("root", "team"), ("team", "lead"), ("lead", "app")] {
         group.set_as(caller, name, may(ALL, "*", quotas)).unwrap();
     }
@@ -129,7 +129,7 @@ fn a_principal_with_limits_sponsors_those_that_it_creates_or_extends() {
 
 #[test]
 fn there_are_no_sponsors_below_level_15() {
-    let mut group = Group::closed_at(FormatLevel::SAFEGUARDS);
+    let mut group = Group::closed_at(FormatLevel::V0_9);
     group.set_as("root", "team", may(ALL, "*", RATE)).unwrap();
     group.set_as("team", "app", may(ALL, "*", RATE)).unwrap();
     for new in [sponsored(Some("team"), may(ALL, "*", RATE)), may(&[Action::Own], "*", NONE)] {

@@ -69,7 +69,7 @@ pub(super) fn create(table: Option<Limits>) -> CreateLog {
 
 fn group() -> Group {
     let mut group = Group::new();
-    group.ok(RaiseLevel { level: FormatLevel::TABLES, version: "0.8.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_8, version: "0.8.0".to_owned() });
     group
 }
 
@@ -328,7 +328,6 @@ fn a_changed_or_missing_row_is_found() {
 }
 
 #[test]
-#[cfg(feature = "rocksdb")]
 fn the_space_of_a_deleted_table_comes_back_also_after_a_restart() {
     use quorate_state_machine::rocks::{Store, StoreOptions};
 
@@ -338,7 +337,7 @@ fn the_space_of_a_deleted_table_comes_back_also_after_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let open = || Store::open(dir.path(), &StoreOptions::default()).unwrap();
         let mut store = open();
-        let raise = RaiseLevel { level: FormatLevel::TABLES, version: "0.8.0".to_owned() };
+        let raise = RaiseLevel { level: FormatLevel::V0_8, version: "0.8.0".to_owned() };
         store.apply(&[entry(1, 1, &[raise.into()])]).unwrap();
         store.apply(&[entry(2, 2, &[create(Some(Limits::default())).into()])]).unwrap();
         let value = "v".repeat(value_bytes);
@@ -471,7 +470,7 @@ fn a_full_log_accepts_only_deletions_that_remove_rows() {
         matches!(group.run(write(changes, &[])), Err(Refused::LogFull { .. }))
     };
     assert!(is_refused(&mut group, &[("a", None)]), "replicas of earlier releases refuse it");
-    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() });
     assert!(is_refused(&mut group, &[("a", None), ("c", Some("3"))]));
     assert!(is_refused(&mut group, &[("a", Some("3")), ("a", None)]));
     group.ok(write(&[("a", None), ("c", None)], &[]));
@@ -493,7 +492,7 @@ fn a_part_without_records_guards_an_append_but_not_its_retry() {
         append
     };
     assert!(matches!(group.run(guarded(0, 0)), Err(Refused::Undecodable(_))));
-    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() });
     let Accepted::Appended(parts) = group.ok(guarded(0, 0)) else { panic!("an append") };
     assert_eq!((parts[0].records(), parts[1].records(), group.log().next_offset.0), (0, 2, 1));
 

@@ -63,7 +63,7 @@ fn check_dead_letter_log(group: &mut Group, target: &str) {
 
 #[test]
 fn every_step_across_tags_ties_its_logs_for_a_week_or_until_one_is_deleted() {
-    let mut group = with_logs(FormatLevel::SAFEGUARDS, &["a", "{a}-2", "b", "c", "d"]);
+    let mut group = with_logs(FormatLevel::V0_9, &["a", "{a}-2", "b", "c", "d"]);
     group.ok(append_to(&["a", "{a}-2", "b"].map(name), None));
     group.ok(append_to(&["c", "d"].map(name), None));
     assert_eq!(ties(&group), ["b a", "d c"]);
@@ -75,7 +75,7 @@ fn every_step_across_tags_ties_its_logs_for_a_week_or_until_one_is_deleted() {
 
 #[test]
 fn a_log_can_have_more_ties_than_its_row_holds() {
-    let mut group = with_logs(FormatLevel::SAFEGUARDS, &["ledger"]);
+    let mut group = with_logs(FormatLevel::V0_9, &["ledger"]);
     for number in 0..=MAX_TIES_PER_LOG {
         let account = name(&format!("account-{number}"));
         group.ok(CreateLog { name: account.clone(), ..create_log() });
@@ -86,7 +86,7 @@ fn a_log_can_have_more_ties_than_its_row_holds() {
 
 #[test]
 fn an_unused_dead_letter_log_is_tied_until_it_is_replaced_or_its_cursor_is_deleted() {
-    let mut group = with_logs(FormatLevel::SAFEGUARDS, &["jobs", "failed", "{jobs}-failed"]);
+    let mut group = with_logs(FormatLevel::V0_9, &["jobs", "failed", "{jobs}-failed"]);
     check_dead_letter_log(&mut group, "failed");
     group.ok(claim_with(Some(3)));
     pass_a_week(&mut group);
@@ -100,17 +100,17 @@ fn an_unused_dead_letter_log_is_tied_until_it_is_replaced_or_its_cursor_is_delet
 
 #[test]
 fn an_upgraded_group_knows_what_it_may_have_missed() {
-    for level in [FormatLevel::KAFKA, FormatLevel::SPLITS] {
+    for level in [FormatLevel::V0_7, FormatLevel::V0_8] {
         let mut group = with_logs(level, &["jobs", "failed"]);
         check_dead_letter_log(&mut group, "failed");
         group.ok(claim_with(Some(3)));
         assert!(ties(&group).is_empty(), "released levels record nothing new");
-        group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+        group.ok(RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() });
         group.ok(claim_with(Some(3)));
         assert_eq!(ties(&group), ["jobs unknown"]);
         let has_gap =
             |group: &Group| group.state.reader().unwrap().may_have_missed_steps().unwrap();
-        assert_eq!(has_gap(&group), level < FormatLevel::SPLITS);
+        assert_eq!(has_gap(&group), level < FormatLevel::V0_8);
         pass_a_week(&mut group);
         assert!(!has_gap(&group));
     }
@@ -118,11 +118,11 @@ fn an_upgraded_group_knows_what_it_may_have_missed() {
 
 #[test]
 fn a_worker_that_holds_its_claim_through_the_upgrade_may_have_a_dead_letter_log() {
-    let mut group = with_logs(FormatLevel::SPLITS, &["jobs", "failed"]);
+    let mut group = with_logs(FormatLevel::V0_8, &["jobs", "failed"]);
     let mut ordered = claim_with(None);
     ordered.ask.create = Some((Mode::Ordered, Start::Oldest));
     group.ok(ordered.clone());
-    group.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    group.ok(RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() });
     assert_eq!(ties(&group), ["jobs unknown"]);
     group.ok(ordered);
     assert!(ties(&group).is_empty(), "its next claim shows that it has none");

@@ -44,7 +44,7 @@ fn group(level: FormatLevel) -> Group {
 
 #[test]
 fn a_log_that_is_only_named_like_a_partition_is_left_out() {
-    let mut group = group(FormatLevel::SERVICE);
+    let mut group = group(FormatLevel::V0_10);
     group.ok(by("app", append("t", 1)));
     group.ok(by("app", append("t/1", 1)));
     for name in ["t/7", "t/8"] {
@@ -71,7 +71,7 @@ fn a_log_that_is_only_named_like_a_partition_is_left_out() {
 
 #[test]
 fn a_principal_creates_partitions_and_uses_its_own_logs() {
-    let mut group = group(FormatLevel::SERVICE);
+    let mut group = group(FormatLevel::V0_10);
     for (name, attribute) in [("t/2", Some(PARTITION_OF)), ("t/3", None)] {
         group.ok(by("app", create(name, attribute)));
         group.ok(by("app", append(name, 1)));
@@ -81,6 +81,6 @@ fn a_principal_creates_partitions_and_uses_its_own_logs() {
 
 #[test]
 fn names_decide_below_level_15() {
-    let mut group = group(FormatLevel::SAFEGUARDS);
+    let mut group = group(FormatLevel::V0_9);
     group.ok(by("app", append("t/7", 1)));
 }

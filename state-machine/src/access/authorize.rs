@@ -1,6 +1,6 @@
 //! The permission check that precedes every command.
 
-use super::{AUDIT_KEPT_MS, AUDIT_LOG, Action, Grant, NamedLog};
+use super::{AUDIT_KEPT_MS, AUDIT_LOG, Action, Grant};
 use crate::{
     apply::Session,
     codec::owned,
@@ -32,7 +32,7 @@ pub(crate) struct Permission<'a> {
     publishes: bool,
     /// A link selects its logs, so the names decide even if a rule is about a topic.
     by_link: bool,
-    /// The level from which the command may name the audit log. Reading may from [`FormatLevel::SEALS`] on.
+    /// The level from which the command may name the audit log. Reading may from [`FormatLevel::V0_8`] on.
     audit_log_since: Option<FormatLevel>,
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn authorize<V: View>(
     session: &mut Session<'_, V>,
     command: &CommandView<'_>,
 ) -> Result<Option<Refused>, ViewError> {
-    if !session.has(FormatLevel::ACCESS) {
+    if !session.has(FormatLevel::V0_7) {
         return Ok(None);
     }
     let principal = command.principal();
@@ -128,7 +128,7 @@ pub(crate) fn authorize<V: View>(
     } = command.permission();
     let instead = instead.filter(|(_, level)| session.has(*level)).map(|(action, _)| action);
     let any_suffices = any_since.is_some_and(|level| session.has(level));
-    let action = if session.has(FormatLevel::MIRRORS) { Action::Append } else { Action::Read };
+    let action = if session.has(FormatLevel::V0_8) { Action::Append } else { Action::Read };
     needs.extend(progress.into_iter().map(|log| (action, Some(log))));
     assert!(!needs.is_empty(), "every command needs a permission");
     let is_publisher = publishes && super::decided::is_publisher(session, principal)?;
@@ -153,7 +153,7 @@ pub(crate) fn authorize<V: View>(
     }
     // Cursors change no record, and are how the audit log is shipped elsewhere.
     let may_name_audit_log = |action| {
-        action == Action::Read && session.has(FormatLevel::SEALS)
+        action == Action::Read && session.has(FormatLevel::V0_8)
             || audit_log_since.is_some_and(|level| session.has(level))
     };
     let protected =
@@ -181,7 +181,7 @@ fn check_need<V: View>(
     by_link: bool,
 ) -> Result<Option<Refused>, ViewError> {
     // A link selects a schedule with its target.
-    let target = log.filter(|_| by_link && session.has(FormatLevel::SERVICE)).and_then(target_of);
+    let target = log.filter(|_| by_link && session.has(FormatLevel::V0_10)).and_then(target_of);
     let grant = session.principal(name)?.map_or(Grant::No, |principal| {
         if target.is_some() && principal.may(action, target) {
             return Grant::Yes;
@@ -191,7 +191,7 @@ fn check_need<V: View>(
     });
     Ok(match (grant, log) {
         (Grant::No, _) => Some(not_allowed(Some(name), (action, log))),
-        (Grant::IfPartition, Some(log)) if !by_link && session.has(NamedLog::SINCE) => {
+        (Grant::IfPartition, Some(log)) if !by_link && session.has(FormatLevel::V0_10) => {
             let is_covered = session.named_log(log)?.is_covered_for(name);
             let refused =
                 || Refused::NoPartition { principal: name.to_owned(), action, log: log.to_owned() };
@@ -207,12 +207,12 @@ pub(crate) fn check_trim<V: View>(
     name: &str,
     before: Offset,
 ) -> Result<Option<Refused>, ViewError> {
-    if name != AUDIT_LOG || !session.has(FormatLevel::ACCESS) || before == Offset(0) {
+    if name != AUDIT_LOG || !session.has(FormatLevel::V0_7) || before == Offset(0) {
         return Ok(None);
     }
     let Some(log) = session.log(name)?.cloned() else { return Ok(None) };
-    // It removes nothing. Below this level, the answer depends on whether the view still shows trimmed batches.
-    if before <= log.start_offset && session.has(FormatLevel::LOSSES) {
+    // It removes nothing, and the answer must not depend on whether the view still shows trimmed batches.
+    if before <= log.start_offset {
         return Ok(None);
     }
     let newest = session.batch_at(&log, Offset(before.0 - 1))?;

@@ -63,12 +63,12 @@ impl From<AccessChange> for Command {
 
 impl AccessChange {
     pub(crate) const KINDS: Kinds = &[
-        (SET_ACCESS, FormatLevel::ACCESS),
-        (SET_ACCESS_STORED, FormatLevel::CURSORS),
-        (SET_ACCESS_REPLICATE, FormatLevel::MIRRORS),
-        (SET_ACCESS_DELEGATE, FormatLevel::KAFKA),
-        (SET_ACCESS_SAFEGUARDS, FormatLevel::SAFEGUARDS),
-        (SET_ACCESS_SERVICE, FormatLevel::SERVICE),
+        (SET_ACCESS, FormatLevel::V0_7),
+        (SET_ACCESS_STORED, FormatLevel::V0_7),
+        (SET_ACCESS_REPLICATE, FormatLevel::V0_8),
+        (SET_ACCESS_DELEGATE, FormatLevel::V0_8),
+        (SET_ACCESS_SAFEGUARDS, FormatLevel::V0_9),
+        (SET_ACCESS_SERVICE, FormatLevel::V0_10),
     ];
 
     fn kind(&self) -> u8 {
@@ -184,11 +184,11 @@ impl<'a> AccessView<'a> {
         };
         let limited = granter
             .as_ref()
-            .filter(|granter| session.has(FormatLevel::SEALS) && !granter.is_administrator());
+            .filter(|granter| session.has(FormatLevel::V0_8) && !granter.is_administrator());
         if limited.is_some() && change.enforced != meta.enforced {
             return refuse(only_administrators());
         }
-        let covers = match session.has(FormatLevel::SERVICE) {
+        let covers = match session.has(FormatLevel::V0_10) {
             true => Principal::covers,
             false => Principal::covers_names,
         };
@@ -238,7 +238,7 @@ impl<'a> AccessView<'a> {
         );
         let is_copy = change.revision.is_some() && by.is_none();
         let mut rows = change.changes.clone();
-        if session.has(FormatLevel::SERVICE) && !is_copy {
+        if session.has(FormatLevel::V0_10) && !is_copy {
             let table = session.all_principals()?;
             rows = match Accounts::of(&table).settle(|name| table.get(name), by, rows) {
                 Ok(rows) => rows,

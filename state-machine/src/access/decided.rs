@@ -39,7 +39,7 @@ pub(crate) fn is_publisher<V: View>(
     session: &mut Session<'_, V>,
     principal: Option<&str>,
 ) -> Result<bool, ViewError> {
-    if !session.has(FormatLevel::SERVICE) {
+    if !session.has(FormatLevel::V0_10) {
         return Ok(false);
     }
     Ok(match principal {

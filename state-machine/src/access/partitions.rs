@@ -7,7 +7,6 @@ use super::PrincipalName;
 use crate::{
     apply::Session,
     attributes,
-    level::FormatLevel,
     view::{View, ViewError},
 };
 
@@ -32,9 +31,6 @@ pub enum NamedLog {
 }
 
 impl NamedLog {
-    /// The level from which rules about topics leave out other logs.
-    pub const SINCE: FormatLevel = FormatLevel::SERVICE;
-
     /// Whether this principal's rule about the topic covers it.
     #[must_use]
     pub fn is_covered_for(&self, principal: &str) -> bool {

@@ -7,7 +7,6 @@ use super::{
     rules::{Action, Actions, Logs, Rule},
 };
 use crate::{
-    level::FormatLevel,
     limits::check_principal_name,
     topic,
     types::{AccessRevision, TimestampMs, checked_name},
@@ -254,11 +253,10 @@ impl Principal {
             && self.quotas == Quotas::default()
     }
 
-    /// Its row in another group than group 0, which has this level. Apply needs neither times of issue, labels of
-    /// logins, revoked certificates nor the action `own`, so those keep no group that lags in its level from getting
-    /// the row.
+    /// Its row in the groups other than group 0. Apply needs neither times of issue, labels of logins, revoked
+    /// certificates nor the action `own`, so the copy leaves those out.
     #[must_use]
-    pub fn copy_for(mut self, level: FormatLevel) -> Self {
+    pub fn copy_for_other_groups(mut self) -> Self {
         for token in &mut self.tokens {
             token.issued = None;
             token.login = None;
@@ -268,7 +266,6 @@ impl Principal {
         }
         self.rules.retain(|rule| rule.actions != Actions::default());
         self.revoked_certificates.clear();
-        self.sponsor = self.sponsor.filter(|_| level >= FormatLevel::SERVICE);
         self
     }
 
@@ -277,12 +274,12 @@ impl Principal {
             || self.tokens.iter().any(|token| token.issued.is_some())
     }
 
-    /// Whether it needs [`FormatLevel::SAFEGUARDS`].
+    /// Whether it needs format level 14.
     pub(super) fn needs_safeguards(&self) -> bool {
         self.names_a_topic() || self.names(Action::View) || self.has_credential_history()
     }
 
-    /// Whether it needs [`FormatLevel::SERVICE`].
+    /// Whether it needs format level 15.
     pub(super) fn needs_service(&self) -> bool {
         self.sponsor.is_some()
             || self.names(Action::Own)

@@ -28,7 +28,7 @@ pub struct SetStoredElsewhere {
 answer!(SetStoredElsewhere => Noted(count: usize));
 
 impl Replicated for SetStoredElsewhere {
-    const KINDS: Kinds = &[(SET_STORED_ELSEWHERE, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[(SET_STORED_ELSEWHERE, FormatLevel::V0_9)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(SET_STORED_ELSEWHERE);

@@ -1,7 +1,7 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::{level::FormatLevel, limits::MAX_TOKENS, types::TimestampMs};
+use crate::{limits::MAX_TOKENS, types::TimestampMs};
 
 fn principal(rules: &[(&[Action], &str)]) -> Principal {
     let rules = rules.iter().map(|(actions, logs)| Rule {
@@ -116,15 +116,15 @@ fn only_a_principal_with_all_partitions_may_select_or_grant_a_topic() {
 }
 
 #[test]
-fn a_group_below_level_15_gets_a_row_that_it_can_store() {
+fn other_groups_get_a_row_with_the_sponsor_and_without_the_action_own() {
     use Action::{Own, Read};
     let sponsor = PrincipalName::new("team").ok();
     let original =
         Principal { sponsor, ..principal(&[(&[Own], "kafka:a"), (&[Read, Own], "kafka:b")]) };
     let plain = principal(&[(&[Read], "kafka:b")]);
     assert!(original.needs_service() && !plain.needs_service());
-    assert_eq!(original.clone().copy_for(FormatLevel::SAFEGUARDS), plain);
-    assert_eq!(original.clone().copy_for(FormatLevel::SERVICE).sponsor, original.sponsor);
+    let expected = Principal { sponsor: original.sponsor.clone(), ..plain };
+    assert_eq!(original.copy_for_other_groups(), expected);
 }
 
 #[test]

@@ -340,7 +340,7 @@ fn conditions<V: View>(
             }));
         }
         if first == First::Unknown
-            && !session.has(FormatLevel::PRODUCERS)
+            && !session.has(FormatLevel::V0_7)
             && log.producers >= MAX_PRODUCERS_PER_LOG
             && session.expired(log.incarnation, 1)?.is_empty()
         {
@@ -355,7 +355,7 @@ fn conditions<V: View>(
         && let Some(retained) = log.retained
         && let Some(limit) =
             retained.retention.refuses(log, h.count.into(), counted_bytes(session, log, part)?)
-        && !(session.has(FormatLevel::SAFEGUARDS)
+        && !(session.has(FormatLevel::V0_9)
             && table::append::only_removes_rows(session, log, part)?)
     {
         let mut oldest_job = None;

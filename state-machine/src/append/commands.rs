@@ -49,11 +49,11 @@ impl From<Append> for Command {
 impl Append {
     pub(crate) const KINDS: Kinds = &[
         (APPEND, FormatLevel::FIRST),
-        (STEP, FormatLevel::CURSORS),
-        (STEP_DEAD_LETTERS, FormatLevel::SEALS),
-        (KEYED, FormatLevel::TABLES),
-        (GUARDED, FormatLevel::SAFEGUARDS),
-        (SOLE, FormatLevel::SERVICE),
+        (STEP, FormatLevel::V0_7),
+        (STEP_DEAD_LETTERS, FormatLevel::V0_8),
+        (KEYED, FormatLevel::V0_8),
+        (GUARDED, FormatLevel::V0_9),
+        (SOLE, FormatLevel::V0_10),
     ];
 
     /// An append to one log.

@@ -181,9 +181,9 @@ impl PartHeader {
     pub fn level(&self) -> FormatLevel {
         match self.format() {
             FORMAT => FormatLevel::FIRST,
-            FORMAT_MORE => FormatLevel::KAFKA,
-            FORMAT_LARGE => FormatLevel::SERVICE,
-            _ => FormatLevel::SAFEGUARDS,
+            FORMAT_MORE => FormatLevel::V0_8,
+            FORMAT_LARGE => FormatLevel::V0_10,
+            _ => FormatLevel::V0_9,
         }
     }
 

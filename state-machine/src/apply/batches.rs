@@ -226,7 +226,7 @@ impl<V: View> Session<'_, V> {
                 offsets: log.start_offset..*start,
                 bytes: trimmed.saturating_sub(log.trimmed_bytes),
                 kept_bytes: log.total_bytes - trimmed,
-                may_stay: self.has(FormatLevel::SERVICE),
+                may_stay: self.has(FormatLevel::V0_10),
             }));
         }
         log.start_offset = *start;

@@ -13,9 +13,10 @@ mod session;
 
 use bytes::Bytes;
 
-#[cfg(feature = "rocksdb")]
-pub(crate) use self::batches::WALKED_BYTES;
-pub(crate) use self::{batches::Trim, session::Session};
+pub(crate) use self::{
+    batches::{Trim, WALKED_BYTES},
+    session::Session,
+};
 use crate::{
     access,
     command::{self, CommandView, RAISE, Request},
@@ -23,7 +24,7 @@ use crate::{
     entry::EntryView,
     level::{self, Form, FormatLevel, Found, Newer},
     outcome::{Accepted, Outcome, Refused},
-    planted, split,
+    split,
     types::{Incarnation, LogPoint, Offset, TimestampMs, WriterEpoch},
     values::LogMeta,
     view::{View, ViewError, Writes},
@@ -108,7 +109,7 @@ fn entry<V: View>(
                         at: item.at,
                         principal: command.as_ref().ok().and_then(CommandView::principal),
                         position: u16::try_from(position).expect("an entry counts in 16 bits"),
-                        timestamp: match session.has(FormatLevel::RETENTION) {
+                        timestamp: match session.has(FormatLevel::V0_7) {
                             true => session.now(),
                             false => entry.timestamp(),
                         },
@@ -157,9 +158,6 @@ fn may_hold<V>(
     // Decoding refuses what is empty or damaged.
     let Some(&number) = bytes.first() else { return Ok(Ok(())) };
     match level::find(form, number) {
-        Found::Later | Found::Since(FormatLevel(2..)) if planted::first_release() => {
-            Ok(Err("this build does not know it".to_owned()))
-        }
         Found::Later => Err(Newer::unnamed(match form {
             Form::Entry => format!("an entry of version {number}"),
             _ => format!("a command of kind {number}"),
@@ -328,7 +326,7 @@ fn run<V: View>(
         done.result.is_ok() || session.changes() == before,
         "a refused command changes nothing"
     );
-    if session.has(FormatLevel::SAFEGUARDS) {
+    if session.has(FormatLevel::V0_9) {
         split::ties::record::note(session, command, &done.result)?;
     } else if done.result.is_ok() {
         split::joint::note(session, command);

@@ -128,31 +128,27 @@ impl<'v, V: View> Session<'v, V> {
         let timestamp = stamp.time;
         self.wall = timestamp;
         self.group.log_time = self.group.log_time.max(timestamp);
-        if self.has(FormatLevel::PRODUCERS) {
+        if self.has(FormatLevel::V0_7) {
             let elected = self.group.clock.term() != term;
             let before = self.group.clock.now();
             let step = self.group.clock.advance(self.group.level, term, stamp);
-            if self.has(FormatLevel::SERVICE) {
+            if self.has(FormatLevel::V0_10) {
                 self.clock_moved(step.skipped_ms);
             }
-            if elected && self.group.clock.term() == term && self.has(FormatLevel::SAFEGUARDS) {
+            if elected && self.group.clock.term() == term && self.has(FormatLevel::V0_9) {
                 history::mark_term(self, timestamp);
             }
-            if self.has(FormatLevel::LOSSES) {
-                self.group.gains.note(before, self.group.clock.now(), step.gained_tenths);
-            }
-            if self.has(FormatLevel::CURSORS) {
-                self.group.led_ms = self.group.led_ms.saturating_add(step.led_ms);
-                if elected && planted::is("lease_lost_at_election") {
-                    self.group.led_ms += 86_400_000;
-                }
+            self.group.gains.note(before, self.group.clock.now(), step.gained_tenths);
+            self.group.led_ms = self.group.led_ms.saturating_add(step.led_ms);
+            if elected && planted::is("lease_lost_at_election") {
+                self.group.led_ms += 86_400_000;
             }
         }
     }
 
     /// Follows a move of the clock, whose last `skipped_ms` count in no age.
     pub(crate) fn clock_moved(&mut self, skipped_ms: u64) {
-        assert!(self.has(FormatLevel::SERVICE), "lower levels store no skips");
+        assert!(self.has(FormatLevel::V0_10), "lower levels store no skips");
         let now = self.group.clock.now();
         self.group.log_time = now;
         self.group.skips.note(now, skipped_ms);
@@ -163,14 +159,9 @@ impl<'v, V: View> Session<'v, V> {
         self.group.led_ms
     }
 
-    /// The time for logs and batches.
+    /// The time for logs and batches, and by which producers expire.
     pub(crate) fn now(&self) -> TimestampMs {
-        if self.has(FormatLevel::RETENTION) { self.group.clock.now() } else { self.group.log_time }
-    }
-
-    /// The time by which producers expire.
-    pub(crate) fn idle_time(&self) -> TimestampMs {
-        if self.has(FormatLevel::PRODUCERS) { self.group.clock.now() } else { self.group.log_time }
+        if self.has(FormatLevel::V0_7) { self.group.clock.now() } else { self.group.log_time }
     }
 
     pub(crate) fn membership(&mut self, blob: Bytes) {
@@ -526,17 +517,13 @@ impl<V> Session<'_, V> {
         for number in [log_time.0, epoch_floor, logs] {
             self.fold(&number.to_le_bytes());
         }
-        if self.has(FormatLevel::PRODUCERS) {
+        if self.has(FormatLevel::V0_7) {
             self.fold(&self.group.level.0.to_le_bytes());
             self.group.clock.encode_to(self.group.level, &mut self.folded);
-        }
-        if self.has(FormatLevel::CURSORS) {
             self.fold(&self.group.led_ms.to_le_bytes());
-        }
-        if self.has(FormatLevel::LOSSES) {
             self.group.gains.encode_to(&mut self.folded);
         }
-        if self.has(FormatLevel::SERVICE) {
+        if self.has(FormatLevel::V0_10) {
             self.group.skips.encode_to(&mut self.folded);
         }
         if let Some(share) = &self.group.share {

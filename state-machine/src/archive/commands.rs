@@ -37,9 +37,9 @@ answer!(ReportArchive => ArchiveReported(known: bool));
 
 impl Replicated for ReportArchive {
     const KINDS: Kinds = &[
-        (REPORT, FormatLevel::COPIES),
-        (REPORT_LONG, FormatLevel::SAFEGUARDS),
-        (REPORT_FINGERPRINT, FormatLevel::SERVICE),
+        (REPORT, FormatLevel::V0_8),
+        (REPORT_LONG, FormatLevel::V0_9),
+        (REPORT_FINGERPRINT, FormatLevel::V0_10),
     ];
 
     fn encode(&self, out: &mut impl Output) {
@@ -104,7 +104,7 @@ pub struct SetArchiveReads {
 answer!(SetArchiveReads => ArchiveReadsSet(log: LogDescription));
 
 impl Replicated for SetArchiveReads {
-    const KINDS: Kinds = &[(SET_READS, FormatLevel::COPIES)];
+    const KINDS: Kinds = &[(SET_READS, FormatLevel::V0_8)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(SET_READS);

@@ -71,7 +71,7 @@ impl Patterns {
 
     pub(super) fn permission(&self) -> Permission<'_> {
         Permission::all(self.needed().map(|log| (Action::Configure, log)))
-            .on_audit_log_since(FormatLevel::SAFEGUARDS)
+            .on_audit_log_since(FormatLevel::V0_9)
     }
 
     pub(super) fn encode(&self, out: &mut impl Output) {
@@ -97,7 +97,7 @@ pub(super) fn refusal<V: View>(
     count: usize,
 ) -> Result<Option<Refused>, ViewError> {
     let mut limit = MAX_ARCHIVES;
-    if let Some(name) = principal.filter(|_| session.has(FormatLevel::SAFEGUARDS)) {
+    if let Some(name) = principal.filter(|_| session.has(FormatLevel::V0_9)) {
         let rules = session.principal(name)?;
         let may = |log: Option<&str>| rules.is_some_and(|rules| rules.may(Action::Configure, log));
         if let Some(stored) = stored {

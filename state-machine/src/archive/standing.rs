@@ -61,7 +61,7 @@ impl HoldNewLogs {
 }
 
 impl Replicated for HoldNewLogs {
-    const KINDS: Kinds = &[(HOLD_NEW_LOGS, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[(HOLD_NEW_LOGS, FormatLevel::V0_9)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(HOLD_NEW_LOGS);
@@ -142,7 +142,7 @@ fn covering<V: View>(
     name: &LogName,
     log: &LogMeta,
 ) -> Result<Vec<HoldNewLogs>, ViewError> {
-    if !has_chosen_retention(session, name.as_str(), log) || !session.has(FormatLevel::SAFEGUARDS) {
+    if !has_chosen_retention(session, name.as_str(), log) || !session.has(FormatLevel::V0_9) {
         return Ok(Vec::new());
     }
     let is_partition = attributes::is_partition(session, log)?;

@@ -31,7 +31,7 @@ pub struct SetAttributes {
 answer!(SetAttributes => AttributesSet(log: LogDescription));
 
 impl Replicated for SetAttributes {
-    const KINDS: Kinds = &[(SET_ATTRIBUTES, FormatLevel::KAFKA)];
+    const KINDS: Kinds = &[(SET_ATTRIBUTES, FormatLevel::V0_8)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(SET_ATTRIBUTES);

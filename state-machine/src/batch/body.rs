@@ -58,7 +58,7 @@ impl Body {
 
 impl Batch {
     /// The same batch in a packed form, which the caller has made or unpacked. A group needs
-    /// [`crate::level::FormatLevel::SAFEGUARDS`] to hold it.
+    /// [`crate::level::FormatLevel::V0_9`] to hold it.
     ///
     /// # Panics
     /// If `packed` states another plain size.
@@ -70,7 +70,7 @@ impl Batch {
     }
 
     /// Records the size in which a Kafka producer sent the batch, if that is below its plain size.
-    /// A group needs [`crate::level::FormatLevel::SAFEGUARDS`] to hold it.
+    /// A group needs [`crate::level::FormatLevel::V0_9`] to hold it.
     #[must_use]
     pub fn sent_as(self, sent_bytes: Option<u32>) -> Self {
         let smaller = 1..self.body.plain_len();

@@ -51,7 +51,7 @@ pub enum BatchError {
     },
 }
 
-/// What a batch has of the fields that records have from [`FormatLevel::KAFKA`] on. The default: none.
+/// What a batch has of the fields that records have from [`FormatLevel::V0_8`] on. The default: none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Fields {
     /// The latest of its records' own timestamps.
@@ -91,13 +91,13 @@ impl RecordView<'_> {
     /// The lowest level of a group that may hold the record's fields. Its size doesn't count here,
     /// because earlier releases apply copied rows of any size.
     #[must_use]
-    pub fn level(&self) -> FormatLevel {
+    pub(crate) fn level(&self) -> FormatLevel {
         if self.ttl_ms.is_some() {
-            FormatLevel::SAFEGUARDS
+            FormatLevel::V0_9
         } else if self.timestamp_ms.is_some() || self.has_nulls {
-            FormatLevel::KAFKA
+            FormatLevel::V0_8
         } else if self.deleted {
-            FormatLevel::PRODUCERS
+            FormatLevel::V0_7
         } else {
             FormatLevel::FIRST
         }
@@ -117,43 +117,26 @@ impl Batch {
         }
     }
 
-    /// Like [`Self::check`], for a caller that accepts batches of any level.
-    ///
-    /// # Errors
-    /// Those of [`Self::check`].
-    pub fn validate(bytes: Bytes, crc32c: Option<u32>) -> Result<Self, BatchError> {
-        Self::check(bytes, crc32c).map(|(batch, _)| batch)
-    }
-
     /// Checks `bytes` in one pass without copying them, and computes their CRC32C, which must equal
-    /// `crc32c` if the sender gave one. Also returns the lowest level of a group that may hold the
-    /// batch.
+    /// `crc32c` if the sender gave one.
     ///
     /// # Errors
     /// [`BatchError`]. A wrong checksum is reported first, because other errors may result from it.
-    pub fn check(bytes: Bytes, crc32c: Option<u32>) -> Result<(Self, FormatLevel), BatchError> {
+    pub fn validate(bytes: Bytes, crc32c: Option<u32>) -> Result<Self, BatchError> {
         let actual = crc32c::crc32c(&bytes);
         if let Some(expected) = crc32c
             && expected != actual
         {
             return Err(BatchError::Checksum { expected, actual });
         }
-        let (mut count, mut level) = (0, FormatLevel::FIRST);
+        let mut count = 0;
         let mut fields = Fields::before_records();
         for record in records(&bytes) {
             let record = record?;
             record.check_limits()?;
-            level = level.max(record.level());
-            // Every release can apply such a record, so this is no part of its own level, which apply checks.
-            if record.has_large_headers() {
-                level = level.max(FormatLevel::SAFEGUARDS);
-            }
             fields.add(&record);
             count += 1;
             check_batch_records(count)?;
-        }
-        if fields.has_large_record {
-            level = level.max(FormatLevel::SERVICE);
         }
         match count == 1 && fields.has_large_record {
             true => check_large_batch_bytes(bytes.len())?,
@@ -162,9 +145,7 @@ impl Batch {
         let body = Body::Plain(bytes);
         match u32::try_from(count) {
             Ok(0) => Err(BatchError::Empty),
-            Ok(count) => {
-                Ok((Self { body, count, crc32c: actual, sent_bytes: None, fields }, level))
-            }
+            Ok(count) => Ok(Self { body, count, crc32c: actual, sent_bytes: None, fields }),
             Err(_) => unreachable!("MAX_BATCH_RECORDS fits 32 bits"),
         }
     }

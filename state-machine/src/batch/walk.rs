@@ -4,9 +4,7 @@ use super::{
     BatchError,
     encode::{put_field, put_unless_empty},
 };
-use crate::limits::{
-    LimitExceeded, MAX_HEADER_BYTES, MAX_HEADERS, MAX_SMALL_RECORD_BYTES, check_record,
-};
+use crate::limits::{LimitExceeded, MAX_SMALL_RECORD_BYTES, check_record};
 
 /// Tag bytes: field number and wire type LEN. All fields with bytes have these.
 pub(super) const FIELD_1: u8 = 0x0a;
@@ -285,12 +283,7 @@ impl<'a> RecordView<'a> {
         batch
     }
 
-    /// Whether releases before 0.9.0 would refuse the record because of its headers.
-    pub(super) fn has_large_headers(&self) -> bool {
-        self.header_count > MAX_HEADERS || self.header_bytes > MAX_HEADER_BYTES
-    }
-
-    /// Whether releases before 0.10.0 would refuse the record because of its size.
+    /// Whether the record is over [`MAX_SMALL_RECORD_BYTES`], so that its batch has a form of its own.
     pub(super) fn is_large(&self) -> bool {
         let content_bytes = self.value.len() + self.key.map_or(0, <[u8]>::len) + self.header_bytes;
         quorate_packing::record_bytes(content_bytes, self.header_count) > MAX_SMALL_RECORD_BYTES

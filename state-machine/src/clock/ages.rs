@@ -26,7 +26,7 @@ pub struct Inherited {
 }
 
 /// How a log ages differently from the rest of its group. Anything but the default needs
-/// [`FormatLevel::SERVICE`](crate::level::FormatLevel::SERVICE).
+/// [`FormatLevel::V0_10`](crate::level::FormatLevel::V0_10).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Aging {
     /// In a copy, `None` means that the source has not reported its skips.

@@ -1,4 +1,4 @@
-//! How an entry moves the clock below [`FormatLevel::SERVICE`](crate::level::FormatLevel::SERVICE).
+//! How an entry moves the clock below [`FormatLevel::V0_10`](crate::level::FormatLevel::V0_10).
 //!
 //! Such a group has no skips, so a jump would age everything in it. Its clock follows the entries'
 //! timestamps, but never runs much faster than the leaders' time since boot allows.

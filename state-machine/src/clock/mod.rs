@@ -9,7 +9,7 @@
 //! | `agreed` | how an entry moves the clock |
 //! | `skips` | the stretches of the clock that count in no age |
 //! | `ages` | how old something is; what a copy inherits from its source |
-//! | `limited`, `gains` | the rule below [`FormatLevel::SERVICE`], and what its ages leave out |
+//! | `limited`, `gains` | the rule below [`FormatLevel::V0_10`], and what its ages leave out |
 
 mod ages;
 mod agreed;
@@ -43,9 +43,9 @@ pub(crate) const UNSETTLED: Term = Term(0);
 pub struct Stamp {
     /// The time as its leader knew it.
     pub time: TimestampMs,
-    /// `None` below [`FormatLevel::PRODUCERS`].
+    /// `None` below [`FormatLevel::V0_7`].
     pub tenure: Option<Tenure>,
-    /// Present if a majority of the nodes agreed on `time`, from [`FormatLevel::SERVICE`] on.
+    /// Present if a majority of the nodes agreed on `time`, from [`FormatLevel::V0_10`] on.
     pub trust: Option<Trust>,
 }
 
@@ -108,7 +108,7 @@ impl GroupClock {
     /// Follows an entry of `term`, by the rule of the group's level.
     pub(crate) fn advance(&mut self, level: FormatLevel, term: Term, stamp: Stamp) -> Step {
         let before = self.tenths;
-        let step = if level >= FormatLevel::SERVICE {
+        let step = if level >= FormatLevel::V0_10 {
             self.follow_agreed(term, stamp)
         } else {
             self.follow(term, stamp.time, stamp.tenure)
@@ -138,7 +138,7 @@ impl GroupClock {
         put_varint(out, self.tenths);
         put_varint(out, self.term.0);
         put_option(out, self.tenure_ms);
-        if level >= FormatLevel::SERVICE {
+        if level >= FormatLevel::V0_10 {
             out.push(u8::from(self.is_on_time));
             put_varint(out, self.unskipped_tenths);
         }
@@ -152,7 +152,7 @@ impl GroupClock {
             tenure_ms: input.option()?,
             ..Self::default()
         };
-        if level >= FormatLevel::SERVICE {
+        if level >= FormatLevel::V0_10 {
             this.is_on_time = input.flag()?;
             this.unskipped_tenths = input.varint()?;
         }

@@ -27,7 +27,8 @@ use crate::{
 const COPY: u8 = 27;
 /// [`COPY`], with what concerns its table after each log.
 const COPY_TABLES: u8 = 35;
-/// [`COPY_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
+/// [`COPY_TABLES`], with its attributes after each log. It may have commits, and the forms of batches and records
+/// that [`FormatLevel::V0_8`] adds.
 const COPY_KAFKA: u8 = 41;
 /// [`COPY_KAFKA`], with the additional limits after each table. Its records may have their own.
 /// The lineages follow the last log, if there are any.
@@ -115,6 +116,16 @@ pub(crate) fn put_cursors(out: &mut impl Output, cursors: &[(CursorName, Cursor)
 
 pub(crate) fn has_commit(cursors: &[(CursorName, Cursor)]) -> bool {
     cursors.iter().any(|(_, cursor)| cursor.committed().is_some())
+}
+
+/// The lowest level that has the forms of these batches and rows, and the additions to these limits.
+pub(crate) fn content_level(
+    table: Option<Limits>,
+    rows: &Rows,
+    batches: &[CopiedBatch],
+) -> FormatLevel {
+    let additions = table.map(|limits| limits.level()).filter(|level| *level > FormatLevel::V0_8);
+    batches.iter().map(CopiedBatch::level).chain(additions).fold(rows.level(), Ord::max)
 }
 
 pub(crate) fn read_cursor_name(input: &mut Input<'_>) -> Result<CursorName, Malformed> {
@@ -232,23 +243,25 @@ impl LogCopy {
         Ok(())
     }
 
-    /// The lowest level that has all of its forms.
-    fn level(&self) -> FormatLevel {
+    /// The first kind of command that has all of its forms.
+    fn kind(&self) -> u8 {
+        let content = content_level(self.table(), &self.rows, &self.batches);
         let has_pages = self.cursors.iter().any(|(name, _)| name.is_page());
-        let own = if has_pages || self.replaces_empty().is_some() {
-            FormatLevel::SERVICE
-        } else if self.has_lineage() {
-            FormatLevel::SAFEGUARDS
-        } else if self.attributes().is_some() || has_commit(&self.cursors) {
-            FormatLevel::KAFKA
+        let has_kafka_state = self.attributes().is_some() || has_commit(&self.cursors);
+        if content >= FormatLevel::V0_10 || has_pages || self.replaces_empty().is_some() {
+            COPY_RETRIES
+        } else if content >= FormatLevel::V0_9 || self.has_lineage() {
+            COPY_EXPIRING
+        } else if content >= FormatLevel::V0_8 || has_kafka_state {
+            COPY_KAFKA
+        } else if self.table().is_some() || self.rows != Rows::default() {
+            COPY_TABLES
         } else {
-            FormatLevel::COPIES
-        };
-        let own = self.table().map_or(own, |limits| limits.level().max(own));
-        self.batches.iter().map(CopiedBatch::level).fold(own.max(self.rows.level()), Ord::max)
+            COPY
+        }
     }
 
-    fn encode(&self, level: FormatLevel, out: &mut impl Output) {
+    fn encode(&self, kind: u8, out: &mut impl Output) {
         put_text(out, self.name.as_str());
         put_varint(out, self.incarnation.0);
         out.push(u8::from(self.begin.is_some()));
@@ -257,16 +270,16 @@ impl LogCopy {
         put_cursors(out, &self.cursors);
         out.push(u8::from(self.finish.is_some()));
         self.finish.iter().for_each(|finish| finish.encode(out));
-        if level >= FormatLevel::TABLES {
+        if kind >= COPY_TABLES {
             self.rows.encode(self.table(), out);
         }
-        if level >= FormatLevel::KAFKA {
+        if kind >= COPY_KAFKA {
             Versioned::encode(self.attributes(), out);
         }
-        if level >= FormatLevel::SAFEGUARDS {
+        if kind >= COPY_EXPIRING {
             self.table().iter().for_each(|limits| limits.encode_additions(out));
         }
-        if level >= FormatLevel::SERVICE && self.begin.is_some() {
+        if kind >= COPY_RETRIES && self.begin.is_some() {
             put_option(out, self.replaces_empty().map(|incarnation| incarnation.0));
         }
     }
@@ -293,13 +306,7 @@ impl LogCopy {
             }
         }
         let this = Self { name, incarnation, begin, rows, batches, cursors, finish };
-        let highest = match kind {
-            COPY_RETRIES => FormatLevel::SERVICE,
-            COPY_EXPIRING => FormatLevel::SAFEGUARDS,
-            COPY_KAFKA => FormatLevel::KAFKA,
-            _ => FormatLevel::TABLES,
-        };
-        if this.level() > highest {
+        if this.kind() > kind {
             return Err(LATER_FORM);
         }
         Ok(this)
@@ -310,24 +317,18 @@ answer!(CopyLogs => Copied(batches: Vec<Appended>, replaced: Vec<Incarnation>));
 
 impl Replicated for CopyLogs {
     const KINDS: Kinds = &[
-        (COPY, FormatLevel::COPIES),
-        (COPY_TABLES, FormatLevel::TABLES),
-        (COPY_KAFKA, FormatLevel::KAFKA),
-        (COPY_EXPIRING, FormatLevel::SAFEGUARDS),
-        (COPY_RETRIES, FormatLevel::SERVICE),
+        (COPY, FormatLevel::V0_8),
+        (COPY_TABLES, FormatLevel::V0_8),
+        (COPY_KAFKA, FormatLevel::V0_8),
+        (COPY_EXPIRING, FormatLevel::V0_9),
+        (COPY_RETRIES, FormatLevel::V0_10),
     ];
 
     fn encode(&self, out: &mut impl Output) {
-        let level = self.level();
-        out.push(match level {
-            FormatLevel::SERVICE => COPY_RETRIES,
-            FormatLevel::SAFEGUARDS => COPY_EXPIRING,
-            FormatLevel::KAFKA => COPY_KAFKA,
-            FormatLevel::TABLES => COPY_TABLES,
-            _ => COPY,
-        });
+        let kind = self.logs.iter().map(LogCopy::kind).fold(COPY, Ord::max);
+        out.push(kind);
         put_varint(out, self.logs.len() as u64);
-        self.logs.iter().for_each(|log| log.encode(level, out));
+        self.logs.iter().for_each(|log| log.encode(kind, out));
         if self.logs.iter().any(LogCopy::has_lineage) {
             self.logs.iter().for_each(|log| log.encode_lineage(out));
         }
@@ -366,10 +367,4 @@ impl CopyLogs {
     /// What a caller needs on each log.
     pub const ACTIONS: [Action; 4] =
         [Action::Create, Action::Append, Action::Fence, Action::Configure];
-
-    /// The format level that it needs.
-    #[must_use]
-    pub fn level(&self) -> FormatLevel {
-        self.logs.iter().map(LogCopy::level).fold(FormatLevel::COPIES, Ord::max)
-    }
 }

@@ -64,9 +64,9 @@ answer!(ClaimRecords => Claimed(incarnation: Incarnation, claimed: Box<Claimed>)
 
 impl Replicated for ClaimRecords {
     const KINDS: Kinds = &[
-        (CLAIM, FormatLevel::CURSORS),
-        (CLAIM_LIMITED, FormatLevel::DELIVERIES),
-        (CLAIM_COMPACTED, FormatLevel::SERVICE),
+        (CLAIM, FormatLevel::V0_7),
+        (CLAIM_LIMITED, FormatLevel::V0_7),
+        (CLAIM_COMPACTED, FormatLevel::V0_10),
     ];
 
     fn encode(&self, out: &mut impl Output) {
@@ -174,7 +174,7 @@ impl Replicated for ClaimRecords {
             claimed.retry_ms = Some(claimed.retry_ms.map_or(due_in_ms, |ms| ms.min(due_in_ms)));
         }
         // A claim that changes nothing needs no entry (`Reader::without_effect`).
-        if !session.has(FormatLevel::SERVICE) || found.as_ref() != Some(&cursor) {
+        if !session.has(FormatLevel::V0_10) || found.as_ref() != Some(&cursor) {
             mirror::mark(session, &log, name, true);
             store(session, of, name, Some(&cursor));
             retention::apply::cursor_changed(session, id.log.as_str(), Some(cursor.position))?;
@@ -196,7 +196,7 @@ fn hand_out<V: View>(
     if pages >= MAX_RETRY_PAGES {
         scene.end = cursor.next().max(scene.start);
     }
-    let abandoned_at = cursor.abandoned_at(scene.now).filter(|_| session.has(FormatLevel::SERVICE));
+    let abandoned_at = cursor.abandoned_at(scene.now).filter(|_| session.has(FormatLevel::V0_10));
     let mut claimed = cursor.claim(ask, scene);
     assert!(
         claimed.claim.is_some() || claimed.handed.is_empty(),
@@ -208,7 +208,7 @@ fn hand_out<V: View>(
         let appended = session.batch(id.log.as_str(), log, cursor.position)?.timestamp;
         is_untried = session.now().0.saturating_sub(appended.0) < scene.now - at;
     }
-    if is_untried && session.has(FormatLevel::DELIVERIES) {
+    if is_untried {
         cursor.discount_idle_claims(&mut claimed);
     }
     Ok(claimed)
@@ -225,9 +225,9 @@ answer!(Acknowledge => Acknowledged(incarnation: Incarnation, position: Offset))
 
 impl Replicated for Acknowledge {
     const KINDS: Kinds = &[
-        (ACK, FormatLevel::CURSORS),
-        (ACK_DEAD_LETTERS, FormatLevel::SAFEGUARDS),
-        (ACK_UNTRIED, FormatLevel::SERVICE),
+        (ACK, FormatLevel::V0_7),
+        (ACK_DEAD_LETTERS, FormatLevel::V0_9),
+        (ACK_UNTRIED, FormatLevel::V0_10),
     ];
 
     fn encode(&self, out: &mut impl Output) {
@@ -276,7 +276,7 @@ pub struct Release {
 answer!(Release => Acknowledged(incarnation: Incarnation, position: Offset));
 
 impl Replicated for Release {
-    const KINDS: Kinds = &[(RELEASE, FormatLevel::DELIVERIES)];
+    const KINDS: Kinds = &[(RELEASE, FormatLevel::V0_7)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(RELEASE);
@@ -317,7 +317,7 @@ pub struct SetCursor {
 answer!(SetCursor => CursorSet(incarnation: Incarnation, cursor: Box<Cursor>));
 
 impl Replicated for SetCursor {
-    const KINDS: Kinds = &[(SET_CURSOR, FormatLevel::CURSORS)];
+    const KINDS: Kinds = &[(SET_CURSOR, FormatLevel::V0_7)];
 
     fn encode(&self, out: &mut impl Output) {
         let Self { id, mode, to, hold } = self;
@@ -348,7 +348,7 @@ impl Replicated for SetCursor {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Configure, &self.id.log).on_audit_log_since(FormatLevel::SEALS)
+        Permission::on_log(Action::Configure, &self.id.log).on_audit_log_since(FormatLevel::V0_8)
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
@@ -410,7 +410,7 @@ pub struct DeleteCursor {
 answer!(DeleteCursor => CursorDeleted(incarnation: Incarnation, existed: bool));
 
 impl Replicated for DeleteCursor {
-    const KINDS: Kinds = &[(DELETE_CURSOR, FormatLevel::CURSORS)];
+    const KINDS: Kinds = &[(DELETE_CURSOR, FormatLevel::V0_7)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(DELETE_CURSOR);
@@ -423,12 +423,12 @@ impl Replicated for DeleteCursor {
 
     fn permission(&self) -> Permission<'_> {
         let permission = Permission::on_log(Action::Configure, &self.id.log)
-            .on_audit_log_since(FormatLevel::SEALS);
+            .on_audit_log_since(FormatLevel::V0_8);
         let name = self.id.name.as_str();
         if name.starts_with(KAFKA_PREFIX) {
-            permission.or_since(Action::Read, FormatLevel::KAFKA)
+            permission.or_since(Action::Read, FormatLevel::V0_8)
         } else if decided::is_progress(&self.id) {
-            permission.or_since(Action::Append, FormatLevel::SAFEGUARDS).or_a_publisher(true)
+            permission.or_since(Action::Append, FormatLevel::V0_9).or_a_publisher(true)
         } else {
             permission
         }

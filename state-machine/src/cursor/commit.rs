@@ -71,7 +71,7 @@ pub struct Decided {
 answer!(CommitCursor => CursorCommitted(incarnation: Incarnation));
 
 impl Replicated for CommitCursor {
-    const KINDS: Kinds = &[(COMMIT, FormatLevel::KAFKA), (COMMIT_DECIDED, FormatLevel::SERVICE)];
+    const KINDS: Kinds = &[(COMMIT, FormatLevel::V0_8), (COMMIT_DECIDED, FormatLevel::V0_10)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(if self.decided.is_some() { COMMIT_DECIDED } else { COMMIT });

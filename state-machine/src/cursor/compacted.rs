@@ -37,7 +37,7 @@ impl Cursor {
         is_compacted: bool,
         level: FormatLevel,
     ) -> bool {
-        level >= FormatLevel::SERVICE
+        level >= FormatLevel::V0_10
             && self.mode == Mode::Ordered
             && is_consumer(name)
             && (is_compacted || self.takes_compacted)

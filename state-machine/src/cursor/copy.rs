@@ -132,7 +132,7 @@ pub(crate) fn check<V: View>(
         return Ok(Some(Refused::BadCopy { log, why: "a cursor appears twice" }));
     }
     let Summary { cursors, holding, .. } = summary(session, copy)?;
-    let most = match session.has(FormatLevel::SERVICE) {
+    let most = match session.has(FormatLevel::V0_10) {
         true => super::apply::MAX_CURSORS_WITH_RESERVE,
         false => MAX_CURSORS_PER_LOG,
     };

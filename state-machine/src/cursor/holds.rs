@@ -19,11 +19,11 @@ use crate::{
 };
 
 fn is_archiver<V>(session: &Session<'_, V>, name: &str) -> bool {
-    session.has(FormatLevel::COPIES) && name.starts_with(CURSOR_PREFIX)
+    session.has(FormatLevel::V0_8) && name.starts_with(CURSOR_PREFIX)
 }
 
 pub(super) fn is_progress<V>(session: &Session<'_, V>, name: &str) -> bool {
-    session.has(FormatLevel::MIRRORS) && name.starts_with(super::PROGRESS_PREFIX)
+    session.has(FormatLevel::V0_8) && name.starts_with(super::PROGRESS_PREFIX)
 }
 
 /// Whether the log has a cursor that counts for trimming acknowledged records.
@@ -31,9 +31,6 @@ pub(super) fn has_consumer<V: View>(
     session: &Session<'_, V>,
     of: Incarnation,
 ) -> Result<bool, ViewError> {
-    if !session.has(FormatLevel::MIRRORS) {
-        return Ok(super::apply::summary(session, of)?.cursors > 0);
-    }
     let cursors = super::mirror::rows(session, CURSOR, of)?;
     Ok(cursors.iter().any(|(name, _)| !is_archiver(session, name) && !is_progress(session, name)))
 }

@@ -36,7 +36,7 @@ const PREVIOUS_ATTEMPT: [u8; 16] = *b"a dropped claim.";
 
 /// Whether these rules apply to the cursor.
 pub(super) fn is_lock<V>(session: &Session<'_, V>, id: &CursorId, cursor: &Cursor) -> bool {
-    session.has(FormatLevel::SERVICE)
+    session.has(FormatLevel::V0_10)
         && cursor.mode == Mode::Ordered
         && id.name.as_str() == CURSOR
         && id.log.as_str().starts_with(LOG_PREFIX)

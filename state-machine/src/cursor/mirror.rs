@@ -96,7 +96,7 @@ pub(crate) fn leap_claims<V: View>(
     for (name, row) in rows(session, CURSOR, of)? {
         let mut cursor = Cursor::decode(&row).map_err(ViewError::damaged("the row of a cursor"))?;
         if !is_local(session, of, &name)? {
-            if session.has(FormatLevel::SAFEGUARDS) {
+            if session.has(FormatLevel::V0_9) {
                 cursor.revoke_claims();
             } else {
                 cursor = Cursor::from_copy(cursor.copy()).unwrap_or(cursor);

@@ -1,10 +1,10 @@
 //! Records that are trimmed or expire before a cursor has acknowledged them. Each is counted once,
 //! and reported with every claim until a worker that got the report has acknowledged something.
 //!
-//! From [`FormatLevel::LOSSES`] on, records stay with a worker whose lease runs, even if they are trimmed: it may have read
-//! them already. If it has not, it finds that out when it reads.
+//! Records stay with a worker whose lease runs, even if they are trimmed: it may have read them
+//! already. If it has not, it finds that out when it reads.
 
-use super::{Cursor, FormatLevel, Mode, Offset, Piece, Scene, Span, Status};
+use super::{Cursor, Mode, Offset, Piece, Scene, Span, Status};
 
 /// Records that were trimmed before they were acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,12 +19,11 @@ pub struct Missed {
 
 impl Cursor {
     /// Passes over records that the log does not have any more.
-    pub(super) fn skip_gone(&mut self, Scene { start, now, level, .. }: Scene) {
+    pub(super) fn skip_gone(&mut self, Scene { start, now, .. }: Scene) {
         if start <= self.position {
             return;
         }
         match self.mode {
-            _ if level < FormatLevel::LOSSES => self.skip_all(start),
             Mode::Ordered if self.claims.iter().any(|claim| claim.expires_ms > now) => {}
             Mode::Ordered => self.skip_all(start),
             Mode::Shared => self.skip_unheld(start, now),

@@ -362,7 +362,7 @@ impl Cursor {
     ///
     /// After an error, the cursor has to be thrown away.
     pub(crate) fn ack(&mut self, ack: &Ack, scene: Scene, strict: bool) -> Result<(), AckRefused> {
-        let (now, exact) = (scene.now, scene.level >= FormatLevel::LOSSES);
+        let now = scene.now;
         let by_cursor = planted::is("ack_by_cursor");
         let Some(claim) = self.claims.iter_mut().find(|c| c.number == ack.claim || by_cursor)
         else {
@@ -370,7 +370,7 @@ impl Cursor {
             let repeated = !strict
                 && ack.claim < self.next_claim
                 && !self.lost.contains(&ack.claim)
-                && ack.state.as_ref().is_none_or(|state| exact && *state == self.state)
+                && ack.state.as_ref().is_none_or(|state| *state == self.state)
                 && ack.done.iter().all(is_done);
             return if repeated { Ok(()) } else { Err(AckRefused::Lost(self.holder(&ack.done))) };
         };
@@ -379,10 +379,10 @@ impl Cursor {
             claim.expires_ms = now.saturating_add(lease_ms);
         }
         // An SDK renews and releases automatically, which doesn't show that its program has seen the report.
-        if !exact || !ack.done.is_empty() {
+        if !ack.done.is_empty() {
             self.missed.take_if(|missed| missed.since <= number);
         }
-        let before = (ack.state.is_some() && !strict && scene.level >= FormatLevel::SEALS)
+        let before = (ack.state.is_some() && !strict && scene.level >= FormatLevel::V0_8)
             .then(|| (self.position, self.pieces.clone()));
         // Without an append, an acknowledgement may be repeated, and its dead letters count once.
         let dead_letter_log = ack.dead_letter_log.as_ref();
@@ -400,7 +400,7 @@ impl Cursor {
             Mode::Shared => {
                 let again = if strict { Again::Refuse } else { Again::IfDone };
                 self.set_status(number, &ack.done, Status::Done, again)?;
-                let again = if exact && !strict { Again::Always } else { again };
+                let again = if strict { Again::Refuse } else { Again::Always };
                 self.discount_untried(number, ack, scene);
                 self.set_status(number, &ack.back, Status::Back(until), again)?;
                 if ack.release {
@@ -445,9 +445,7 @@ impl Cursor {
             return Err(AckRefused::Repeated);
         }
         if last.to > self.position {
-            if scene.level >= FormatLevel::LOSSES {
-                self.count_passed_over(done, last.to.min(scene.oldest(self.takes_compacted)));
-            }
+            self.count_passed_over(done, last.to.min(scene.oldest(self.takes_compacted)));
             // Its worker has the next record too.
             (self.position, self.deliveries) = (last.to, 1);
         }

@@ -35,8 +35,6 @@ struct Plain {
     claims: Vec<(u64, u8, u64)>,
     next_claim: u64,
     missed: u64,
-    /// From [`FormatLevel::LOSSES`] on.
-    exact: bool,
 }
 
 const LEASE: u64 = 10;
@@ -49,7 +47,7 @@ impl Plain {
 
     fn skip(&mut self, now: u64) {
         for at in 0..self.start as usize {
-            if let (true, At::Held(by)) = (self.exact, self.records[at]) {
+            if let At::Held(by) = self.records[at] {
                 if self.claims.iter().any(|(number, _, ends)| *number == by && *ends > now) {
                     continue;
                 }
@@ -149,9 +147,9 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(800))]
 
     #[test]
-    fn records_are_where_a_plain_list_says(steps in vec(step(), 1..80), exact: bool) {
-        let (mut plain, mut now) = (Plain { exact, ..Plain::default() }, 0);
-        let level = if exact { FormatLevel::LOSSES } else { FormatLevel::DELIVERIES };
+    fn records_are_where_a_plain_list_says(steps in vec(step(), 1..80)) {
+        let (mut plain, mut now) = (Plain::default(), 0);
+        let level = FormatLevel::HIGHEST;
         let mut cursor = Cursor::new(Mode::Shared, Offset(0), 0);
         // Everything that any claim ever got.
         let mut history: Vec<(u64, Vec<u64>)> = Vec::new();
@@ -188,7 +186,7 @@ proptest! {
                     let mine = |at: &u64| matches!(place(at), At::Held(n) if n == *number);
                     // Without the claim, only a repetition may succeed, and it changes nothing.
                     let good = match active {
-                        true if exact && !strict && back.is_some() => true,
+                        true if !strict && back.is_some() => true,
                         true => some.iter().all(|at| mine(at) || !strict && place(at) == At::Done),
                         false => answer.is_ok() && !strict && some.iter().all(|at| place(at) == At::Done)
                             || answer.is_ok() && !strict && back.is_some(),
@@ -202,10 +200,8 @@ proptest! {
                         continue;
                     }
                     cursor = after.clone();
-                    if exact {
-                        prop_assert_eq!(after.ack(&ack, scene, false), Ok(()), "after a lost answer");
-                        prop_assert_eq!(&after, &cursor);
-                    }
+                    prop_assert_eq!(after.ack(&ack, scene, false), Ok(()), "after a lost answer");
+                    prop_assert_eq!(&after, &cursor);
                     let until = now + delay_ms;
                     for at in some {
                         if plain.records[at as usize] != At::Held(*number) {

@@ -33,7 +33,7 @@ impl EntryBuilder {
     }
 
     /// An entry without commands that has its leader's tenure, for a group of at least
-    /// [`crate::level::FormatLevel::PRODUCERS`].
+    /// [`crate::level::FormatLevel::V0_7`].
     #[must_use]
     pub fn with_tenure(tenure: Tenure) -> Self {
         let mut this = Self::new();

@@ -6,12 +6,12 @@ use crate::{
     clock::{GroupClock, UNSETTLED},
     codec::{Input, Malformed, Output, put_text},
     command::{Kinds, Replicated, Request, answer},
-    level::{FormatLevel, Newer},
+    level::{FormatLevel, Newer, UNRELEASED},
     limits::MAX_VERSION_BYTES,
     outcome::Accepted,
     split::ties,
     types::{LogIndex, TimestampMs},
-    view::View,
+    view::{View, ViewError},
 };
 
 const MARK: u8 = 6;
@@ -67,7 +67,7 @@ impl Request for Seal {
 }
 
 impl Replicated for Seal {
-    const KINDS: Kinds = &[(SEAL, FormatLevel::SEALS)];
+    const KINDS: Kinds = &[(SEAL, FormatLevel::V0_8)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(SEAL);
@@ -99,7 +99,7 @@ pub struct RaiseLevel {
 answer!(RaiseLevel => Raised(level: FormatLevel));
 
 impl Replicated for RaiseLevel {
-    const KINDS: Kinds = &[(RAISE, FormatLevel::PRODUCERS)];
+    const KINDS: Kinds = &[(RAISE, FormatLevel::V0_7)];
 
     fn encode(&self, out: &mut impl Output) {
         assert!(self.version.len() <= MAX_VERSION_BYTES, "a version is a few bytes");
@@ -126,14 +126,17 @@ impl Replicated for RaiseLevel {
             let (what, install) = (format!("format level {level}"), version.to_owned());
             return Err(Newer { what, install }.into());
         }
+        if level > session.group.level && level.version().is_none() {
+            return Err(ViewError::corrupt(format!("the raise to level {level}"), UNRELEASED.0));
+        }
         let group = &mut session.group;
         let earlier_level = group.level;
-        if group.level < FormatLevel::PRODUCERS && level >= FormatLevel::PRODUCERS {
-            // Neither this entry nor those in flight have a tenure. At lower levels, released nodes may apply
-            // this entry too, and must get the same state.
-            let term = if level >= FormatLevel::SEALS { UNSETTLED } else { context.at.term };
+        if group.level < FormatLevel::V0_7 && level >= FormatLevel::V0_7 {
+            // Neither this entry nor those in flight have a tenure. Release 0.7.0 took this entry's term, and
+            // its entries must lead to the same state.
+            let term = if level >= FormatLevel::V0_8 { UNSETTLED } else { context.at.term };
             // A new group has dated nothing, so an earlier leader's wrong clock can be forgotten.
-            let is_new = level >= FormatLevel::SERVICE && group.logs == 0;
+            let is_new = level >= FormatLevel::V0_10 && group.logs == 0;
             let start = if is_new { session.wall } else { group.log_time };
             group.clock = GroupClock::starting(start, term);
         }
@@ -158,7 +161,7 @@ pub struct AcceptTime {
 answer!(AcceptTime => TimeAccepted(now: TimestampMs));
 
 impl Replicated for AcceptTime {
-    const KINDS: Kinds = &[(ACCEPT_TIME, FormatLevel::SERVICE)];
+    const KINDS: Kinds = &[(ACCEPT_TIME, FormatLevel::V0_10)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(ACCEPT_TIME);
@@ -177,5 +180,29 @@ impl Replicated for AcceptTime {
         let skipped_ms = session.group.clock.accept(self.time);
         session.clock_moved(skipped_ms);
         Ok(Done::accepted(None, session.now()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        apply::ApplyItem,
+        entry::EntryBuilder,
+        memory::Memory,
+        types::{LogPoint, Term},
+    };
+
+    #[test]
+    fn a_raise_to_a_level_between_the_released_ones_stops_apply() {
+        let mut entry = EntryBuilder::new();
+        entry.push(&RaiseLevel { level: FormatLevel(5), version: "0.5.0".to_owned() }.into());
+        let item = ApplyItem {
+            at: LogPoint { term: Term(1), index: LogIndex(1) },
+            payload: Some(entry.finish(TimestampMs(1000))),
+            membership: None,
+        };
+        let error = Memory::new().apply(&[item]).expect_err("this build lacks its rules");
+        assert_eq!(error, ViewError::corrupt("the raise to level 5", UNRELEASED.0));
     }
 }

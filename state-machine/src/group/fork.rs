@@ -29,7 +29,7 @@ pub struct ForkGroup {
 answer!(ForkGroup => Forked(index: LogIndex));
 
 impl Replicated for ForkGroup {
-    const KINDS: Kinds = &[(FORK, FormatLevel::SERVICE)];
+    const KINDS: Kinds = &[(FORK, FormatLevel::V0_10)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(FORK);

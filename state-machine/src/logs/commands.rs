@@ -80,16 +80,16 @@ impl CreateLog {
 impl Replicated for CreateLog {
     const KINDS: Kinds = &[
         (CREATE, FormatLevel::FIRST),
-        (CREATE_RETAINED, FormatLevel::RETENTION),
-        (CREATE_QUEUE, FormatLevel::SEALS),
-        (CREATE_TABLE, FormatLevel::TABLES),
-        (CREATE_WITH_ATTRIBUTES, FormatLevel::KAFKA),
-        (CREATE_EXPIRING, FormatLevel::SAFEGUARDS),
-        (CREATE_SCHEDULE, FormatLevel::SERVICE),
+        (CREATE_RETAINED, FormatLevel::V0_7),
+        (CREATE_QUEUE, FormatLevel::V0_8),
+        (CREATE_TABLE, FormatLevel::V0_8),
+        (CREATE_WITH_ATTRIBUTES, FormatLevel::V0_8),
+        (CREATE_EXPIRING, FormatLevel::V0_9),
+        (CREATE_SCHEDULE, FormatLevel::V0_10),
     ];
 
     fn encode(&self, out: &mut impl Output) {
-        let expiring = self.table.filter(|limits| limits.level() >= FormatLevel::SAFEGUARDS);
+        let expiring = self.table.filter(|limits| limits.level() >= FormatLevel::V0_9);
         out.push(match self.retention {
             _ if self.is_schedule() => CREATE_SCHEDULE,
             _ if expiring.is_some() => CREATE_EXPIRING,
@@ -174,7 +174,7 @@ impl Replicated for CreateLog {
             && self.attributes.is_none();
         // Unused locks are deleted, so whoever may take one may create it again.
         match is_plain && self.name.as_str().starts_with(lock::LOG_PREFIX) {
-            true => permission.or_since(Action::Fence, FormatLevel::SERVICE),
+            true => permission.or_since(Action::Fence, FormatLevel::V0_10),
             false => permission,
         }
     }
@@ -222,7 +222,7 @@ impl Replicated for CreateLog {
         log.table = self.table.map(|limits| Table::new(limits, Offset(0)));
         compaction::adopt_with(session, &mut log, self.attributes.as_ref());
         log.mirroring = mirror::of_new_log(session, name, incarnation)?;
-        if session.has(FormatLevel::CURSORS) {
+        if session.has(FormatLevel::V0_7) {
             let named = self.attributes.as_ref().and_then(|all| all.entries().get(OWNER_ATTRIBUTE));
             let owner = match named {
                 Some(named) if decided::is_publisher(session, context.principal)? => Some(&**named),
@@ -321,7 +321,7 @@ impl Replicated for TrimLog {
     }
 
     fn permission(&self) -> Permission<'_> {
-        Permission::on_log(Action::Trim, &self.name).on_audit_log_since(FormatLevel::ACCESS)
+        Permission::on_log(Action::Trim, &self.name).on_audit_log_since(FormatLevel::V0_7)
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
@@ -348,7 +348,7 @@ impl Replicated for TrimLog {
             }
             _ => {}
         }
-        if session.has(FormatLevel::COPIES) && before > log.trimmed_on_request {
+        if session.has(FormatLevel::V0_8) && before > log.trimmed_on_request {
             log.trimmed_on_request = before;
             session.set_log(name, Some(log.clone()));
         }
@@ -414,7 +414,7 @@ impl Replicated for Fence {
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
         let name = self.name.as_str();
         let mut log = or_refuse!(find(session, name, self.incarnation)?);
-        if session.has(FormatLevel::SAFEGUARDS) && access::is_restored_audit_log(name, &log) {
+        if session.has(FormatLevel::V0_9) && access::is_restored_audit_log(name, &log) {
             let why = "it is a restored audit log, which can be read or deleted";
             let refused = Refused::Protected { log: self.name.clone(), why };
             return Ok(Done::refused(Some(&log), refused));

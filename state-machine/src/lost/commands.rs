@@ -69,7 +69,7 @@ impl GiveUpRecords {
 }
 
 impl Replicated for GiveUpRecords {
-    const KINDS: Kinds = &[(GIVE_UP, FormatLevel::SERVICE)];
+    const KINDS: Kinds = &[(GIVE_UP, FormatLevel::V0_10)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(GIVE_UP);
@@ -88,7 +88,7 @@ impl Replicated for GiveUpRecords {
 
     fn permission(&self) -> Permission<'_> {
         Permission::all([(Action::Operate, None), (Action::Trim, Some(self.name.as_str()))])
-            .on_audit_log_since(FormatLevel::SERVICE)
+            .on_audit_log_since(FormatLevel::V0_10)
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {

@@ -13,7 +13,7 @@ use crate::{
 
 /// Records how far a log has aged, just before it becomes a copy.
 pub(super) fn freeze<V: View>(session: &Session<'_, V>, log: &mut LogMeta) {
-    if session.has(FormatLevel::SERVICE) {
+    if session.has(FormatLevel::V0_10) {
         log.aging.inherited = Inherited::from_log(&session.group, log);
     }
 }
@@ -26,7 +26,7 @@ pub(super) fn resume<V: View>(
 ) -> Result<(), ViewError> {
     let reported = log.aging.inherited.take();
     let has_limits = log.retained.is_some() || log.table.is_some();
-    if !session.has(FormatLevel::SERVICE) || !has_limits {
+    if !session.has(FormatLevel::V0_10) || !has_limits {
         return Ok(());
     }
     let mut inherited = match reported {

@@ -97,7 +97,7 @@ impl LinkChange {
 }
 
 impl ChangeLink {
-    /// Whether it needs [`FormatLevel::SAFEGUARDS`].
+    /// Whether it needs [`FormatLevel::V0_9`].
     #[must_use]
     pub fn concerns_topics(&self) -> bool {
         matches!(
@@ -122,9 +122,9 @@ pub(super) fn copied_number(number: u64) -> Result<u64, Malformed> {
 
 impl Replicated for ChangeLink {
     const KINDS: Kinds = &[
-        (CHANGE_LINK, FormatLevel::MIRRORS),
-        (CHANGE_LINK_TOPICS, FormatLevel::SAFEGUARDS),
-        (SUSPEND_BOUND, FormatLevel::SERVICE),
+        (CHANGE_LINK, FormatLevel::V0_8),
+        (CHANGE_LINK_TOPICS, FormatLevel::V0_9),
+        (SUSPEND_BOUND, FormatLevel::V0_10),
     ];
 
     fn encode(&self, out: &mut impl Output) {
@@ -210,7 +210,7 @@ impl Replicated for ChangeLink {
     fn permission(&self) -> Permission<'_> {
         let logs = self.key.patterns.iter().map(|pattern| (Action::Replicate, Some(&**pattern)));
         if self.change.is_of_runner() {
-            return Permission::all(logs).or_any_since(FormatLevel::SERVICE);
+            return Permission::all(logs).or_any_since(FormatLevel::V0_10);
         }
         // A group has few links, so they are the operator's to hand out.
         let counted = matches!(
@@ -228,7 +228,7 @@ impl Replicated for ChangeLink {
         let done = super::roles::apply(session, context, self)?;
         let mut audited = Vec::new();
         if let Ok((after, _)) = &done.result
-            && session.has(FormatLevel::SAFEGUARDS)
+            && session.has(FormatLevel::V0_9)
         {
             if let Some(link) = after {
                 contact::follow(session, context, self.change, before.as_ref(), link)?;

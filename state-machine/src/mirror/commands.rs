@@ -11,8 +11,8 @@ use crate::{
     codec::{Input, Malformed, Output, list, put_option, put_read_level, put_text, put_varint},
     command::{CopiedBatch, Kinds, Replicated, answer},
     copy::commands::{
-        LATER_FORM, has_commit, put_batches, put_cursors, put_retention, read_cursor,
-        read_cursor_name, read_retention,
+        LATER_FORM, content_level, has_commit, put_batches, put_cursors, put_retention,
+        read_cursor, read_cursor_name, read_retention,
     },
     cursor::{Cursor, CursorName},
     history::HistoryPoint,
@@ -30,7 +30,8 @@ use crate::{
 const MIRROR: u8 = 31;
 /// [`MIRROR`], with what concerns its table after each log.
 const MIRROR_TABLES: u8 = 36;
-/// [`MIRROR_TABLES`], with its attributes after each log. It may have the other forms of [`FormatLevel::KAFKA`].
+/// [`MIRROR_TABLES`], with its attributes after each log. It may have commits, and the forms of batches and
+/// records that [`FormatLevel::V0_8`] adds.
 const MIRROR_KAFKA: u8 = 43;
 /// [`MIRROR_KAFKA`], with the additional limits after each table. Its records may have their own.
 /// Each source ends with its [`Handover`] and its lineage, each log with its [`Reshape`], and the
@@ -155,33 +156,37 @@ impl LogUpdate {
         self.source.as_ref()?.attributes.as_ref()
     }
 
-    /// The lowest level that has all of its forms.
-    fn level(&self) -> FormatLevel {
+    /// The first kind of command that has all of its forms.
+    fn kind(&self) -> u8 {
         let leased = self.source.iter().flat_map(|source| source.handover.leases.keys());
         let copied = self.cursors.iter().map(|(name, _)| name);
         let has_pages = copied.chain(&self.deleted_cursors).chain(leased).any(CursorName::is_page);
         let has_aging = self.source.as_ref().is_some_and(|source| source.aging != Aging::default());
         let mut batches = self.batches.iter().chain(&self.reshape.earlier);
-        let has_large_record = batches.any(|batch| batch.level() == FormatLevel::SERVICE);
+        let has_large_record = batches.any(|batch| batch.level() == FormatLevel::V0_10);
         if has_pages || has_aging || has_large_record || self.is_schedule() {
-            return FormatLevel::SERVICE;
+            return MIRROR_AGING;
         }
         let has_additions = |source: &SourceLog| {
             source.handover != Handover::default() || !source.lineage.is_empty() || source.relayed
         };
         if self.source.as_ref().is_some_and(has_additions) || self.reshape != Reshape::default() {
-            return FormatLevel::SAFEGUARDS;
+            return MIRROR_EXPIRING;
         }
-        let own = if self.attributes().is_some() || has_commit(&self.cursors) {
-            FormatLevel::KAFKA
+        let content = content_level(self.table(), &self.rows, &self.batches);
+        let has_kafka_state = self.attributes().is_some() || has_commit(&self.cursors);
+        if content >= FormatLevel::V0_9 {
+            MIRROR_EXPIRING
+        } else if content >= FormatLevel::V0_8 || has_kafka_state {
+            MIRROR_KAFKA
+        } else if self.table().is_some() || self.rows != Rows::default() {
+            MIRROR_TABLES
         } else {
-            FormatLevel::MIRRORS
-        };
-        let own = self.table().map_or(own, |limits| limits.level().max(own));
-        self.batches.iter().map(CopiedBatch::level).fold(own.max(self.rows.level()), Ord::max)
+            MIRROR
+        }
     }
 
-    fn encode(&self, level: FormatLevel, out: &mut impl Output) {
+    fn encode(&self, kind: u8, out: &mut impl Output) {
         put_text(out, self.name.as_str());
         out.push(u8::from(self.source.is_some()));
         self.source.iter().for_each(|source| source.encode(out));
@@ -192,13 +197,13 @@ impl LogUpdate {
         put_varint(out, self.deleted_cursors.len() as u64);
         self.deleted_cursors.iter().for_each(|name| put_text(out, name.as_str()));
         out.push(u8::from(self.partial));
-        if level >= FormatLevel::TABLES {
+        if kind >= MIRROR_TABLES {
             self.rows.encode(self.table(), out);
         }
-        if level >= FormatLevel::KAFKA {
+        if kind >= MIRROR_KAFKA {
             Versioned::encode(self.attributes(), out);
         }
-        if level >= FormatLevel::SAFEGUARDS {
+        if kind >= MIRROR_EXPIRING {
             self.table().iter().for_each(|limits| limits.encode_additions(out));
             if let Some(source) = &self.source {
                 source.handover.encode(out);
@@ -207,7 +212,7 @@ impl LogUpdate {
             }
             self.reshape.encode(out);
         }
-        if let Some(source) = self.source.as_ref().filter(|_| level >= FormatLevel::SERVICE) {
+        if let Some(source) = self.source.as_ref().filter(|_| kind >= MIRROR_AGING) {
             source.aging.encode_to(out);
         }
     }
@@ -255,13 +260,7 @@ impl LogUpdate {
         if let Some(source) = this.source.as_mut().filter(|_| kind >= MIRROR_AGING) {
             source.aging = Aging::read(input)?;
         }
-        let highest = match kind {
-            MIRROR_AGING => FormatLevel::SERVICE,
-            MIRROR_EXPIRING => FormatLevel::SAFEGUARDS,
-            MIRROR_KAFKA => FormatLevel::KAFKA,
-            _ => FormatLevel::TABLES,
-        };
-        if this.level() > highest {
+        if this.kind() > kind {
             return Err(LATER_FORM);
         }
         Ok(this)
@@ -270,41 +269,26 @@ impl LogUpdate {
 
 answer!(MirrorLogs => Mirrored(done: Mirrored));
 
-impl MirrorLogs {
-    /// The format level that it needs.
-    #[must_use]
-    pub fn level(&self) -> FormatLevel {
-        let own =
-            if self.history.is_some() { FormatLevel::SAFEGUARDS } else { FormatLevel::MIRRORS };
-        self.logs.iter().map(LogUpdate::level).fold(own, Ord::max)
-    }
-}
-
 impl Replicated for MirrorLogs {
     const KINDS: Kinds = &[
-        (MIRROR, FormatLevel::MIRRORS),
-        (MIRROR_TABLES, FormatLevel::TABLES),
-        (MIRROR_KAFKA, FormatLevel::KAFKA),
-        (MIRROR_EXPIRING, FormatLevel::SAFEGUARDS),
-        (MIRROR_AGING, FormatLevel::SERVICE),
+        (MIRROR, FormatLevel::V0_8),
+        (MIRROR_TABLES, FormatLevel::V0_8),
+        (MIRROR_KAFKA, FormatLevel::V0_8),
+        (MIRROR_EXPIRING, FormatLevel::V0_9),
+        (MIRROR_AGING, FormatLevel::V0_10),
     ];
 
     fn encode(&self, out: &mut impl Output) {
-        let level = self.level();
-        out.push(match level {
-            FormatLevel::SERVICE => MIRROR_AGING,
-            FormatLevel::SAFEGUARDS => MIRROR_EXPIRING,
-            FormatLevel::KAFKA => MIRROR_KAFKA,
-            FormatLevel::TABLES => MIRROR_TABLES,
-            _ => MIRROR,
-        });
+        let least = if self.history.is_some() { MIRROR_EXPIRING } else { MIRROR };
+        let kind = self.logs.iter().map(LogUpdate::kind).fold(least, Ord::max);
+        out.push(kind);
         put_text(out, self.link.as_str());
         let count = self.logs.len() as u64;
         for number in [self.run, self.lane.into(), self.sequence, self.epoch_floor.0, count] {
             put_varint(out, number);
         }
-        self.logs.iter().for_each(|log| log.encode(level, out));
-        if level >= FormatLevel::SAFEGUARDS {
+        self.logs.iter().for_each(|log| log.encode(kind, out));
+        if kind >= MIRROR_EXPIRING {
             out.push(u8::from(self.history.is_some()));
             self.history.iter().for_each(|point| point.encode(out));
         }

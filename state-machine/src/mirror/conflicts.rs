@@ -72,7 +72,7 @@ pub(super) fn note<V: View>(
     log: &LogName,
     cursors: Vec<(String, Offset)>,
 ) -> Result<(), ViewError> {
-    if cursors.is_empty() || !session.has(FormatLevel::SERVICE) {
+    if cursors.is_empty() || !session.has(FormatLevel::V0_10) {
         return Ok(());
     }
     let at = Moment::of(&session.group);

@@ -29,7 +29,7 @@ pub(super) fn follow<V: View>(
 ) -> Result<(), ViewError> {
     let is_in_force = |link: &&Link| link.term != ENDING_TERM;
     let Some(last) = before.filter(is_in_force) else { return Ok(()) };
-    if after.filter(is_in_force).is_some() || !session.has(FormatLevel::SERVICE) {
+    if after.filter(is_in_force).is_some() || !session.has(FormatLevel::V0_10) {
         return Ok(());
     }
     let mut ended = decode(session.row(&key())?.as_deref())?;

@@ -9,7 +9,7 @@ use crate::{
     producers::ProducerCopy,
 };
 
-/// Anything but the default needs [`FormatLevel::SAFEGUARDS`](crate::level::FormatLevel::SAFEGUARDS).
+/// Anything but the default needs [`FormatLevel::V0_9`](crate::level::FormatLevel::V0_9).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Handover {
     pub archive_reads: bool,

@@ -22,7 +22,7 @@ pub(crate) fn allowed_start<V: View>(
     source_start: Offset,
 ) -> Result<Offset, ViewError> {
     let start = backlog::allowed_start(log, source_start);
-    if !session.has(FormatLevel::SAFEGUARDS) || start <= log.start_offset {
+    if !session.has(FormatLevel::V0_9) || start <= log.start_offset {
         return Ok(start);
     }
     let find = |offset| session.batch(name, log, offset);
@@ -37,7 +37,7 @@ pub(super) fn schedule<V: View>(
     log: &mut LogMeta,
     source_start: Offset,
 ) {
-    let is_held = session.has(FormatLevel::SAFEGUARDS) && log.start_offset < source_start;
+    let is_held = session.has(FormatLevel::V0_9) && log.start_offset < source_start;
     let copy = log.mirroring.copy.as_mut().expect("only a copy has a source");
     copy.source_start = is_held.then_some(source_start);
     let due = TimestampMs(session.now().0.saturating_add(HELD_MS));

@@ -98,7 +98,7 @@ impl LinkKey {
     /// Like [`Self::covers`], also for the names of those logs' schedules.
     #[must_use]
     pub fn may_include(&self, log: &str, level: FormatLevel) -> bool {
-        let target = schedule::target_of(log).filter(|_| level >= FormatLevel::SERVICE);
+        let target = schedule::target_of(log).filter(|_| level >= FormatLevel::V0_10);
         self.covers(log) || target.is_some_and(|target| self.covers(target))
     }
 

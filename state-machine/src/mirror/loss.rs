@@ -2,7 +2,7 @@
 //!
 //! One row for each link has the time of the oldest append that may be unconfirmed, and the entry of the newest. So an
 //! isolated source stops for all logs of the link at once. From
-//! [`FormatLevel::SAFEGUARDS`] on, the bound also counts from the last [`contact`], so that an idle
+//! [`FormatLevel::V0_9`] on, the bound also counts from the last [`contact`], so that an idle
 //! source stops too.
 
 use super::{
@@ -97,7 +97,7 @@ pub(crate) fn check<'a, V: View>(
 ) -> Result<Result<Bounds, Refused>, ViewError> {
     let level = session.group.level;
     // A schedule belongs to the links of its target.
-    let targets = logs.clone().filter(move |_| level >= FormatLevel::SERVICE);
+    let targets = logs.clone().filter(move |_| level >= FormatLevel::V0_10);
     let logs = logs.chain(targets.filter_map(schedule::target_of));
     let logs = logs.filter(move |log| !super::site_local::is_site_local(level, log));
     let unrelated = unrelated(session, logs.clone())?;
@@ -116,7 +116,7 @@ pub(crate) fn check<'a, V: View>(
     for (id, link, limit_ms) in links {
         let since = decode(session.row(&key(id))?.as_deref())?.map_or(now, |(since, _)| since);
         let mut behind_ms = now.ms_since(since);
-        if session.has(FormatLevel::SAFEGUARDS) {
+        if session.has(FormatLevel::V0_9) {
             behind_ms = behind_ms.max(contact::age_ms(session, id, term)?);
         }
         if behind_ms > limit_ms {

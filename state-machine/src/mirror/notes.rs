@@ -76,7 +76,7 @@ pub(super) fn skipped<V: View>(session: &mut Session<'_, V>, link: u64, source: 
     let is_intended = source.trimmed_on_request >= source.start
         || source.retention.is_some_and(|retention| retention.trim_acknowledged)
         || source.table.is_some();
-    if session.has(FormatLevel::SAFEGUARDS) && !is_intended {
+    if session.has(FormatLevel::V0_9) && !is_intended {
         let now = Moment::of(&session.group);
         session.set_row(skip_key(link), Some(encode_numbers([now.clock.0, now.led_ms]).into()));
     }

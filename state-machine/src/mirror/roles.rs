@@ -358,7 +358,7 @@ fn promote<V: View>(
         let fork = Fork { incarnation: log.shown(), next_offset: log.next_offset, promoted };
         // No other site's log agrees with a table that lacks rows.
         let is_whole = log.table.as_ref().is_none_or(|table| !table.incomplete);
-        if session.has(FormatLevel::SAFEGUARDS) {
+        if session.has(FormatLevel::V0_9) {
             let end = if is_whole { log.next_offset } else { Offset(0) };
             log.lineage = log.lineage.forked(log.shown(), end).dated(session.now());
         }

@@ -28,7 +28,7 @@ pub(crate) fn row(principal: &str) -> Vec<u8> {
 
 /// Notes that the caller has started a run.
 pub(super) fn note<V: View>(session: &mut Session<'_, V>, context: Context<'_>, link: &Link) {
-    if let Some(name) = context.principal.filter(|_| session.has(FormatLevel::SERVICE)) {
+    if let Some(name) = context.principal.filter(|_| session.has(FormatLevel::V0_10)) {
         session.set_row(key(link.key.id), Some(row(name).into()));
     }
 }
@@ -48,7 +48,7 @@ pub(super) fn refusal<V: View>(
         Some(last) => last[..] == row(name)[..],
         None => link.run == 0,
     };
-    if displaces_nobody && session.has(FormatLevel::SERVICE) {
+    if displaces_nobody && session.has(FormatLevel::V0_10) {
         return Ok(None);
     }
     let log = Some(pattern.to_string());

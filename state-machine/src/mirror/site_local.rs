@@ -1,7 +1,7 @@
 //! The logs in which a site's Kafka gateways keep their leases and their groups' members.
 //!
 //! Gateways have to write them at a mirror too, so they belong to no link, whatever its patterns.
-//! Below [`FormatLevel::SAFEGUARDS`], links copy them like any other log.
+//! Below [`FormatLevel::V0_9`], links copy them like any other log.
 
 use super::roles;
 use crate::{
@@ -15,7 +15,7 @@ pub const PREFIX: &str = "_kafka/";
 
 /// Whether a group at this level keeps the log out of all links.
 pub(crate) fn is_site_local(level: FormatLevel, log: &str) -> bool {
-    level >= FormatLevel::SAFEGUARDS && log.starts_with(PREFIX)
+    level >= FormatLevel::V0_9 && log.starts_with(PREFIX)
 }
 
 /// Makes earlier copies of these logs the site's own, if the group has just reached the level.
@@ -24,7 +24,7 @@ pub(crate) fn release_copies<V: View>(
     earlier_level: FormatLevel,
 ) -> Result<(), ViewError> {
     let level = session.group.level;
-    if earlier_level >= FormatLevel::SAFEGUARDS || level < FormatLevel::SAFEGUARDS {
+    if earlier_level >= FormatLevel::V0_9 || level < FormatLevel::V0_9 {
         return Ok(());
     }
     let mut names = session.names_around([PREFIX].into_iter())?;

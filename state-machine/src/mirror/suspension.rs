@@ -2,7 +2,7 @@
 //!
 //! After a forced promotion or a change of peer, the bound would stop the source until the mirror
 //! has caught up. So it is kept in a row of its own, and the first confirmation of a recent cut puts
-//! it back. Below [`FormatLevel::SERVICE`], it is only turned off.
+//! it back. Below [`FormatLevel::V0_10`], it is only turned off.
 
 use super::{
     Link, Moment, Role,
@@ -32,7 +32,7 @@ pub(crate) fn decode(row: Option<&[u8]>) -> Result<u64, ViewError> {
 /// Replaces the suspended bound of a link; 0 removes it.
 pub(super) fn set<V: View>(session: &mut Session<'_, V>, link: &Link, max_loss_ms: u64) {
     assert!(max_loss_ms == 0 || link.limits.max_loss_ms == 0, "a bound in force isn't suspended");
-    if session.has(FormatLevel::SERVICE) {
+    if session.has(FormatLevel::V0_10) {
         let row = (max_loss_ms > 0).then(|| encode_numbers([max_loss_ms]).into());
         session.set_row(key(link.key.id), row);
     }

@@ -307,7 +307,7 @@ fn write<V: View>(
     retention::apply::unschedule(session, &log);
     log.retained = retained_like(source);
     holds::schedule(session, &mut log, source.start);
-    if session.has(FormatLevel::SAFEGUARDS) {
+    if session.has(FormatLevel::V0_9) {
         log.archive_reads = source.handover.archive_reads;
     }
     for producer in &source.handover.producers {
@@ -346,7 +346,7 @@ fn write_rows<V: View>(
     update.rows.write(session, log, reset)?;
     if let Some(last) = update.rows.rows.last()
         && let Some(table) = log.table.as_ref().filter(|table| table.incomplete)
-        && session.has(FormatLevel::SAFEGUARDS)
+        && session.has(FormatLevel::V0_9)
     {
         // The records that a topic still has may get their rows later.
         let limit = if table.limits.cleanup.is_some() { source.start } else { log.next_offset };

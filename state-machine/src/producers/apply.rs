@@ -83,11 +83,11 @@ pub(crate) fn remember<V: View>(
             || log.mirroring.copy.is_some(),
         "a new or expired producer starts at sequence 0, except in a copy"
     );
-    let bucket = bucket(session.idle_time());
+    let bucket = bucket(session.now());
     match first {
         First::Unknown => {
             sweep(session, log)?;
-            if session.has(FormatLevel::PRODUCERS) && log.producers >= MAX_PRODUCERS_PER_LOG {
+            if session.has(FormatLevel::V0_7) && log.producers >= MAX_PRODUCERS_PER_LOG {
                 evict(session, log)?;
             }
             log.producers += 1;
@@ -198,9 +198,9 @@ impl<V: View> Session<'_, V> {
     /// Producers in buckets below this one have expired.
     pub(crate) fn first_live_bucket(&self) -> u64 {
         if planted::is("producers_ignore_skips") {
-            return first_live_bucket(self.idle_time(), &Skips::default());
+            return first_live_bucket(self.now(), &Skips::default());
         }
-        first_live_bucket(self.idle_time(), &self.group.skips)
+        first_live_bucket(self.now(), &self.group.skips)
     }
 
     /// The first `limit` expired producers with their buckets, oldest first.

@@ -26,7 +26,7 @@ pub struct EndProducer {
 answer!(EndProducer => ProducerEnded(incarnation: Incarnation, known: bool));
 
 impl Replicated for EndProducer {
-    const KINDS: Kinds = &[(END_PRODUCER, FormatLevel::PRODUCERS)];
+    const KINDS: Kinds = &[(END_PRODUCER, FormatLevel::V0_7)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(END_PRODUCER);

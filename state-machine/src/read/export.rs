@@ -70,7 +70,7 @@ impl<V: View> Reader<V> {
     pub fn exported(&self, log: &LogDescription) -> Result<Exported, ViewError> {
         let row = self.view.get(&keys::log(log.name.as_str()))?.unwrap_or_default();
         let meta = LogMeta::decode(&row).map_err(ViewError::damaged("a log's row"))?;
-        let has_skips = self.group.level >= FormatLevel::SERVICE;
+        let has_skips = self.group.level >= FormatLevel::V0_10;
         let skips = Inherited::from_log(&self.group, &meta).filter(|_| has_skips);
         let mut exported =
             Exported { owner: meta.owner, next_claim: 1, skips, ..Exported::default() };

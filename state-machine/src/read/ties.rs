@@ -76,7 +76,7 @@ impl<V: View> Reader<V> {
     /// Whether there may have been recent atomic steps at a level that recorded none.
     pub fn may_have_missed_steps(&self) -> Result<bool, ViewError> {
         Ok(self.ties_recorded_since()?.is_some_and(|since| {
-            since.earlier_level < FormatLevel::SPLITS
+            since.earlier_level < FormatLevel::V0_8
                 && self.group.age_ms(since.at) < JOINT_STEP_KEPT_MS
         }))
     }

@@ -43,7 +43,7 @@ answer!(SetRetention => RetentionSet(log: LogDescription));
 
 impl Replicated for SetRetention {
     const KINDS: Kinds =
-        &[(SET_RETENTION, FormatLevel::RETENTION), (SET_QUEUE_RETENTION, FormatLevel::SEALS)];
+        &[(SET_RETENTION, FormatLevel::V0_7), (SET_QUEUE_RETENTION, FormatLevel::V0_8)];
 
     fn encode(&self, out: &mut impl Output) {
         let is_queue = self.retention.is_some_and(|retention| retention.trim_acknowledged);
@@ -109,7 +109,7 @@ impl Request for Retain {
 }
 
 impl Replicated for Retain {
-    const KINDS: Kinds = &[(RETAIN, FormatLevel::RETENTION)];
+    const KINDS: Kinds = &[(RETAIN, FormatLevel::V0_7)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(RETAIN);

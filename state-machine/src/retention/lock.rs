@@ -30,7 +30,7 @@ fn default_retention() -> Retention {
 }
 
 fn is_lock<V>(session: &Session<'_, V>, name: &str) -> bool {
-    session.has(FormatLevel::SERVICE) && name.starts_with(LOG_PREFIX)
+    session.has(FormatLevel::V0_10) && name.starts_with(LOG_PREFIX)
 }
 
 /// The retention of a log that was given none. A log that holds data is not a lock, whatever its name.
@@ -67,7 +67,7 @@ pub(crate) fn adopt_all<V: View>(
     session: &mut Session<'_, V>,
     earlier_level: FormatLevel,
 ) -> Result<(), ViewError> {
-    if earlier_level >= FormatLevel::SERVICE || !session.has(FormatLevel::SERVICE) {
+    if earlier_level >= FormatLevel::V0_10 || !session.has(FormatLevel::V0_10) {
         return Ok(());
     }
     let mut names = session.names_around([LOG_PREFIX].into_iter())?;

@@ -109,7 +109,7 @@ pub(crate) enum Slack {
 
 impl Slack {
     pub(crate) fn at(level: FormatLevel) -> Self {
-        if level >= FormatLevel::SERVICE { Self::OneStep } else { Self::None }
+        if level >= FormatLevel::V0_10 { Self::OneStep } else { Self::None }
     }
 
     fn added_to(self, max: u64) -> u64 {

@@ -52,11 +52,11 @@ answer!(Split => Split(share: Box<Share>));
 
 impl Replicated for Split {
     const KINDS: Kinds = &[
-        (ANNOUNCE, FormatLevel::SPLITS),
-        (WITHDRAW, FormatLevel::SPLITS),
-        (DIVIDE, FormatLevel::SPLITS),
-        (ADOPT, FormatLevel::SPLITS),
-        (RELEASE, FormatLevel::SPLITS),
+        (ANNOUNCE, FormatLevel::V0_8),
+        (WITHDRAW, FormatLevel::V0_8),
+        (DIVIDE, FormatLevel::V0_8),
+        (ADOPT, FormatLevel::V0_8),
+        (RELEASE, FormatLevel::V0_8),
     ];
 
     fn encode(&self, out: &mut impl Output) {

@@ -26,7 +26,7 @@ pub(crate) fn note<V: View>(session: &mut Session<'_, V>, command: &CommandView<
         CommandView::Step { parts, acks } => (parts, &acks[..]),
         _ => return,
     };
-    if parts.len() + acks.len() < 2 || !session.has(FormatLevel::SPLITS) {
+    if parts.len() + acks.len() < 2 || !session.has(FormatLevel::V0_8) {
         return;
     }
     let acknowledged = acks.iter().map(|(cursor, _)| cursor.log.as_str());

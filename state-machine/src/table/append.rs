@@ -20,7 +20,7 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// As the offset of a condition, this matches any row from [`FormatLevel::SAFEGUARDS`] on.
+/// As the offset of a condition, this matches any row from [`FormatLevel::V0_9`] on.
 pub const ANY_ROW: Offset = Offset(u64::MAX);
 
 /// What the row of a key must be.
@@ -139,7 +139,7 @@ impl Changes {
         match self.0.iter().all(|(_, new)| new.deleted) && batch_bytes <= free {
             true => 0,
             // The values that it replaces stay, and still count.
-            false if table.is_topic() && level >= FormatLevel::SERVICE => {
+            false if table.is_topic() && level >= FormatLevel::V0_10 => {
                 batch_bytes + self.0.iter().map(|(_, new)| new.size().1).sum::<u64>()
             }
             false => batch_bytes + bytes.saturating_sub(table.bytes),
@@ -215,7 +215,7 @@ pub(crate) fn check<V: View>(
     }
     if let Some((table, conditions)) = log.table.as_ref().zip(part.keys.as_ref())
         && (!conditions.is_empty() || !table.compacts())
-        && let Some(refused) = match session.has(FormatLevel::SERVICE) {
+        && let Some(refused) = match session.has(FormatLevel::V0_10) {
             true => table.refuses_lookups(part.log),
             false => table.refuses_keys(part.log),
         }
@@ -248,7 +248,7 @@ pub(crate) fn check<V: View>(
         // The policy has deleted such a row, and a later step removes it.
         let actual = actual.filter(|offset| *offset >= table.first_offset());
         let holds = match expected {
-            Some(ANY_ROW) if session.has(FormatLevel::SAFEGUARDS) => actual.is_some(),
+            Some(ANY_ROW) if session.has(FormatLevel::V0_9) => actual.is_some(),
             _ => actual == expected,
         };
         if !holds && !planted::is("key_condition_outside_apply") {

@@ -43,7 +43,7 @@ answer!(SetTableLimits => TableLimitsSet(log: LogDescription));
 
 impl Replicated for SetTableLimits {
     const KINDS: Kinds =
-        &[(SET_LIMITS, FormatLevel::TABLES), (SET_LIMITS_AND_TTL, FormatLevel::SAFEGUARDS)];
+        &[(SET_LIMITS, FormatLevel::V0_8), (SET_LIMITS_AND_TTL, FormatLevel::V0_9)];
 
     fn encode(&self, out: &mut impl Output) {
         let ttl_ms = self.limits.default_ttl_ms;
@@ -96,7 +96,7 @@ pub struct SetExpiry {
 answer!(SetExpiry => TableLimitsSet(log: LogDescription));
 
 impl Replicated for SetExpiry {
-    const KINDS: Kinds = &[(SET_EXPIRY, FormatLevel::SERVICE)];
+    const KINDS: Kinds = &[(SET_EXPIRY, FormatLevel::V0_10)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(SET_EXPIRY);
@@ -141,7 +141,7 @@ pub struct ExpireRows {
 answer!(ExpireRows => RowsRemoved(removed: RemovedRows));
 
 impl Replicated for ExpireRows {
-    const KINDS: Kinds = &[(EXPIRE_ROWS, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[(EXPIRE_ROWS, FormatLevel::V0_9)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(EXPIRE_ROWS);
@@ -196,7 +196,7 @@ pub struct DeleteRows {
 answer!(DeleteRows => RowsRemoved(removed: RemovedRows));
 
 impl Replicated for DeleteRows {
-    const KINDS: Kinds = &[(DELETE_ROWS, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[(DELETE_ROWS, FormatLevel::V0_9)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(DELETE_ROWS);

@@ -43,15 +43,15 @@ impl Rows {
         Ok((table, Self { reset, rows, complete }))
     }
 
-    /// The lowest level of a group that may take these steps.
+    /// The lowest level that has the forms of all its rows.
     pub(crate) fn level(&self) -> FormatLevel {
         // Such a key was appended before its log became a table.
         if self.rows.iter().any(|row| row.key.len() > MAX_TABLE_KEY_BYTES) {
-            return FormatLevel::SAFEGUARDS;
+            return FormatLevel::V0_9;
         }
-        let least = if *self == Self::default() { FormatLevel::FIRST } else { FormatLevel::TABLES };
         let records = self.rows.iter().map(|row| RecordView::of(&row.record));
-        records.map(|record| record.expect("a row is a record").level()).fold(least, Ord::max)
+        let levels = records.map(|record| record.expect("a row is a record").level());
+        levels.fold(FormatLevel::FIRST, Ord::max)
     }
 
     pub(crate) fn bytes(&self) -> u64 {

@@ -7,7 +7,7 @@
 //! | a small row of a plain table | the row | its key |
 //! | a large row, or any row of a topic | its [head](RowHead) | the row |
 //!
-//! A deletion's entry by key is in a keyspace of its own. Below [`FormatLevel::SERVICE`], all rows
+//! A deletion's entry by key is in a keyspace of its own. Below [`FormatLevel::V0_10`], all rows
 //! have the first form, and deletions are among them. Every entry names its form, so a table works
 //! with any mixture, and [`super::compaction::moves`] converts it in steps.
 
@@ -38,7 +38,7 @@ pub(crate) struct Place {
 impl Place {
     /// Where a group at this level stores a row.
     pub(super) fn of(row: &Row, table: &Table, level: FormatLevel) -> Self {
-        if level < FormatLevel::SERVICE {
+        if level < FormatLevel::V0_10 {
             return Self::default();
         }
         let is_by_offset = table.is_topic() || row.record.len() >= LARGE_RECORD_BYTES;

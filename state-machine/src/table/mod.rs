@@ -87,17 +87,17 @@ impl Limits {
 
     /// The lowest level of a group that may have these limits.
     #[must_use]
-    pub fn level(&self) -> FormatLevel {
+    pub(crate) fn level(&self) -> FormatLevel {
         if self.schedule {
-            FormatLevel::SERVICE
+            FormatLevel::V0_10
         } else if self.default_ttl_ms.is_some() || self.cleanup.is_some() {
-            FormatLevel::SAFEGUARDS
+            FormatLevel::V0_9
         } else {
-            FormatLevel::TABLES
+            FormatLevel::V0_8
         }
     }
 
-    /// Writes what the levels from [`FormatLevel::SAFEGUARDS`] on add to [`Self::encode`]. The decoders of
+    /// Writes what the levels from [`FormatLevel::V0_9`] on add to [`Self::encode`]. The decoders of
     /// that level's forms must refuse a schedule.
     pub(crate) fn encode_additions(&self, out: &mut impl Output) {
         put_varint(out, self.default_ttl_ms.unwrap_or(0));
@@ -129,7 +129,7 @@ pub struct Table {
     /// It is a copy that still lacks rows.
     pub incomplete: bool,
     pub expiry: Expiry,
-    /// `None` until the table first changes at [`FormatLevel::SAFEGUARDS`].
+    /// `None` until the table first changes at [`FormatLevel::V0_9`].
     pub(crate) compaction: Option<compaction::Compaction>,
     /// Deletions that are remembered.
     pub(crate) deletions: u64,
@@ -169,7 +169,7 @@ impl Table {
 
     /// Whether its stored form includes expiry and compaction.
     pub(crate) fn has_additions(&self) -> bool {
-        self.limits.level() >= FormatLevel::SAFEGUARDS
+        self.limits.level() >= FormatLevel::V0_9
             || self.compaction.is_some()
             || self.expiry != Expiry::default()
     }

@@ -4,7 +4,7 @@ use super::FORMAT;
 use crate::{
     clock::{Gains, GroupClock, Skips},
     codec::{Input, Malformed, put_option, put_text, put_varint},
-    level::{FormatLevel, Newer},
+    level::{FormatLevel, Newer, UNRELEASED},
     split::Share,
     types::{Digest, LogIndex, LogPoint, Term, TimestampMs},
 };
@@ -33,7 +33,7 @@ pub struct GroupMeta {
     /// Rolling digest of everything applied.
     pub digest: Digest,
     /// The highest leader timestamp applied. At the first level producers expire by it. From
-    /// [`FormatLevel::SERVICE`] on, it is the time of the clock, which one wrong leader can't spoil.
+    /// [`FormatLevel::V0_10`] on, it is the time of the clock, which one wrong leader can't spoil.
     pub log_time: TimestampMs,
     /// The highest writer epoch of any deleted log. No log is granted this epoch, or a lower one,
     /// again.
@@ -49,11 +49,11 @@ pub struct GroupMeta {
     pub version: String,
     /// Stands still at the first level.
     pub clock: GroupClock,
-    /// How long the group was led since it reached [`FormatLevel::CURSORS`], milliseconds. Leases run on it.
+    /// How long the group was led since it reached [`FormatLevel::V0_7`], milliseconds. Leases run on it.
     pub led_ms: u64,
-    /// What the clock has gained since the group reached [`FormatLevel::LOSSES`].
+    /// What the clock has gained since the group reached [`FormatLevel::V0_7`].
     pub gains: Gains,
-    /// What the clock has skipped since the group reached [`FormatLevel::SERVICE`].
+    /// What the clock has skipped since the group reached [`FormatLevel::V0_10`].
     pub skips: Skips,
     /// Number of links. Without any, their row is never read.
     pub links: u64,
@@ -92,22 +92,16 @@ impl GroupMeta {
         self.marks.iter().for_each(|m| put_varint(&mut out, m.0));
         if levelled {
             self.clock.encode_to(self.level, &mut out);
-        }
-        if self.level >= FormatLevel::CURSORS {
             put_varint(&mut out, self.led_ms);
-        }
-        if self.level >= FormatLevel::LOSSES {
             self.gains.encode_to(&mut out);
         }
-        if self.level >= FormatLevel::MIRRORS {
+        if self.level >= FormatLevel::V0_8 {
             put_varint(&mut out, self.links);
             put_varint(&mut out, self.copies_made);
-        }
-        if self.level >= FormatLevel::SPLITS {
             out.push(u8::from(self.share.is_some()));
             self.share.iter().for_each(|share| share.encode_to(&mut out));
         }
-        if self.level >= FormatLevel::SERVICE {
+        if self.level >= FormatLevel::V0_10 {
             self.skips.encode_to(&mut out);
         }
         out
@@ -131,6 +125,9 @@ impl GroupMeta {
         if level > FormatLevel::HIGHEST {
             let (what, install) = (format!("a group of format level {level}"), version.to_owned());
             return Err(Newer { what, install }.into());
+        }
+        if level.version().is_none() {
+            return Err(UNRELEASED.into());
         }
         let term = input.option()?.map(Term);
         let index = LogIndex(input.varint()?);
@@ -156,20 +153,16 @@ impl GroupMeta {
         }
         if level > FormatLevel::FIRST {
             this.clock = GroupClock::decode(level, &mut input)?;
-        }
-        if level >= FormatLevel::CURSORS {
             this.led_ms = input.varint()?;
-        }
-        if level >= FormatLevel::LOSSES {
             this.gains = Gains::decode(&mut input)?;
         }
-        if level >= FormatLevel::MIRRORS {
+        if level >= FormatLevel::V0_8 {
             (this.links, this.copies_made) = (input.varint()?, input.varint()?);
+            if input.flag()? {
+                this.share = Some(Box::new(Share::read(&mut input)?));
+            }
         }
-        if level >= FormatLevel::SPLITS && input.flag()? {
-            this.share = Some(Box::new(Share::read(&mut input)?));
-        }
-        if level >= FormatLevel::SERVICE {
+        if level >= FormatLevel::V0_10 {
             this.skips = Skips::decode(&mut input)?;
         }
         input.end()?;

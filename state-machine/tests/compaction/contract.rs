@@ -106,12 +106,12 @@ struct World {
 
 impl World {
     fn new(compacts: bool) -> Self {
-        let mut source = Site::topic(FormatLevel::SAFEGUARDS, compacts);
+        let mut source = Site::topic(FormatLevel::V0_9, compacts);
         let policy = if compacts { Policy::Compact } else { Policy::Delete };
         let retention =
             Some(Retention { max_age_ms: Some(log_age(policy)), ..Retention::default() });
         source.ok(SetRetention { name: name(), retention, incarnation: None });
-        let mut mirror = Site::empty(FormatLevel::SAFEGUARDS);
+        let mut mirror = Site::empty(FormatLevel::V0_9);
         mirror.ok(mirrors::change(mirrors::create(Role::Copy, 0)));
         let mut runner = Runner::start(&mut mirror.group);
         mirror.ok(runner.next(source.export(Offset(0), false)));

@@ -42,7 +42,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 
 /// An ordinary log, a table, or a compacted topic.
 fn site(kind: u8) -> Site {
-    site_at(FormatLevel::SAFEGUARDS, kind)
+    site_at(FormatLevel::V0_9, kind)
 }
 
 fn site_at(level: FormatLevel, kind: u8) -> Site {
@@ -142,7 +142,7 @@ proptest! {
     #[test]
     fn a_copy_that_is_cut_at_its_fork_equals_its_new_source(
         kind in 0..3_u8, common in steps(), lost in steps(), won in steps(), later in steps(),
-        level in prop::sample::select(&[FormatLevel::SAFEGUARDS, FormatLevel::SERVICE][..]),
+        level in prop::sample::select(&[FormatLevel::V0_9, FormatLevel::V0_10][..]),
     ) {
         let [mut old, mut new] = [kind; 2].map(|kind| site_at(level, kind));
         old.group.most_splits = 6;

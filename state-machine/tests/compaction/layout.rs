@@ -52,7 +52,7 @@ fn a_step() -> impl Strategy<Value = Step> {
 }
 
 fn table() -> Site {
-    let mut site = Site::empty(FormatLevel::SAFEGUARDS);
+    let mut site = Site::empty(FormatLevel::V0_9);
     let default_ttl_ms = Some(2 * KEEP_MS);
     site.ok(create(Some(Limits {
         keep_deletions_ms: KEEP_MS,
@@ -135,7 +135,7 @@ proptest! {
 
 #[test]
 fn a_topic_is_converted_in_bounded_steps_between_its_appends() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+    let mut site = Site::topic(FormatLevel::V0_9, true);
     let names: Vec<String> = (0..2 * COMPACTION_STEP_ROWS + 9).map(|n| format!("{n:04}")).collect();
     let value = "v".repeat(100);
     site.produce(&names.iter().map(|key| (key.as_str(), Some(&*value))).collect::<Vec<_>>());
@@ -154,7 +154,7 @@ fn a_topic_is_converted_in_bounded_steps_between_its_appends() {
 
 #[test]
 fn a_replaced_value_is_neither_read_nor_copied_and_counts_until_it_is_removed() {
-    let mut site = Site::topic(FormatLevel::SERVICE, true);
+    let mut site = Site::topic(FormatLevel::V0_10, true);
     site.produce(&[("a", Some(&"v".repeat(LARGE)))]);
     let bytes = site.log().table.unwrap().bytes;
     let mut without_value = site.group.state.clone();
@@ -171,7 +171,7 @@ fn a_replaced_value_is_neither_read_nor_copied_and_counts_until_it_is_removed() 
 
 #[test]
 fn any_missing_changed_or_additional_entry_is_found() {
-    let mut site = Site::topic(FormatLevel::SERVICE, true);
+    let mut site = Site::topic(FormatLevel::V0_10, true);
     site.produce(&[("a", Some("1")), ("b", Some("1"))]);
     site.produce(&[("a", None)]);
     let log = site.log();

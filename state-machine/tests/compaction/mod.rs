@@ -27,7 +27,7 @@ use crate::{
 
 #[test]
 fn a_topic_of_an_earlier_level_gets_back_the_tombstones_that_are_still_in_its_log() {
-    let mut site = Site::topic(FormatLevel::SPLITS, true);
+    let mut site = Site::topic(FormatLevel::V0_8, true);
     let retention = Some(Retention { max_age_ms: Some(KEEP_MS), ..Retention::default() });
     site.ok(SetRetention { name: name(), retention, incarnation: None });
     site.produce(&[("gone", Some("1")), ("kept", Some("1"))]);
@@ -36,7 +36,7 @@ fn a_topic_of_an_earlier_level_gets_back_the_tombstones_that_are_still_in_its_lo
     site.produce(&[("other", Some("1"))]);
     assert_eq!(site.group.state.reader().unwrap().row(&site.log(), b"gone"), Ok(None));
 
-    site.ok(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    site.ok(RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() });
     site.retain();
     assert_eq!(site.served(), [0, 1, 2, 3]);
     site.ok(write(&[("kept", Some("2"))], &[("kept", Some(1)), ("gone", None)]));
@@ -47,7 +47,7 @@ fn a_topic_of_an_earlier_level_gets_back_the_tombstones_that_are_still_in_its_lo
 
 #[test]
 fn keys_are_used_only_while_the_rows_are_the_fold_of_the_log() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, false);
+    let mut site = Site::topic(FormatLevel::V0_9, false);
     site.ok(copies::append(None, None));
     site.produce(&[("a", Some("1")), (&"k".repeat(5000), Some("1"))]);
     site.set_policy(Policy::Compact, 1);
@@ -71,7 +71,7 @@ fn keys_are_used_only_while_the_rows_are_the_fold_of_the_log() {
 
 #[test]
 fn a_row_that_the_policy_has_deleted_meets_no_condition_although_it_is_still_stored() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+    let mut site = Site::topic(FormatLevel::V0_9, true);
     site.set_policy(Policy::CompactAndDelete { max_age_ms: None, max_bytes: None }, 1000);
     site.produce(&[("a", Some("1"))]);
     site.produce(&[("b", Some("1"))]);
@@ -88,7 +88,7 @@ fn a_row_that_the_policy_has_deleted_meets_no_condition_although_it_is_still_sto
 
 #[test]
 fn a_limit_on_the_size_counts_what_is_left_after_compaction() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+    let mut site = Site::topic(FormatLevel::V0_9, true);
     site.set_policy(Policy::CompactAndDelete { max_age_ms: None, max_bytes: Some(250) }, 1);
     let value = "v".repeat(95);
     let mut produce = |keys: &[&str]| {
@@ -109,7 +109,7 @@ fn work_that_exceeds_one_step_is_finished_without_appends() {
     let end = 2 * names.len() as u64;
     let expiring = Policy::CompactAndDelete { max_age_ms: Some(5), max_bytes: Some(1 << 30) };
     for (policy, kept) in [(Policy::Compact, vec![end - 1]), (expiring, vec![])] {
-        let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+        let mut site = Site::topic(FormatLevel::V0_9, true);
         site.set_policy(policy, 1);
         for value in [Some("1"), None] {
             site.produce(&names.iter().map(|key| (key.as_str(), value)).collect::<Vec<_>>());
@@ -127,7 +127,7 @@ fn work_that_exceeds_one_step_is_finished_without_appends() {
 
 #[test]
 fn replaced_rows_are_verified_and_are_deleted_with_their_log() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+    let mut site = Site::topic(FormatLevel::V0_9, true);
     site.produce(&[("a", Some("1"))]);
     site.produce(&[("a", Some("2"))]);
     let log = site.log();

@@ -84,7 +84,7 @@ impl Site {
     }
 
     pub fn upgrade(&mut self) {
-        self.ok(RaiseLevel { level: FormatLevel::SERVICE, version: "0.10.0".to_owned() });
+        self.ok(RaiseLevel { level: FormatLevel::V0_10, version: "0.10.0".to_owned() });
     }
 
     pub fn retain(&mut self) {

@@ -17,7 +17,7 @@ use super::site::Site;
 use crate::{copies::id, tables::trim};
 
 fn topic() -> Site {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+    let mut site = Site::topic(FormatLevel::V0_9, true);
     site.upgrade();
     site
 }
@@ -108,7 +108,7 @@ fn an_untried_record_after_a_gap_uses_no_attempt() {
 
 #[test]
 fn a_lower_level_keeps_cursors_at_the_start_of_the_log() {
-    let mut site = Site::topic(FormatLevel::SAFEGUARDS, true);
+    let mut site = Site::topic(FormatLevel::V0_9, true);
     site.produce(&[("a", Some("1"))]);
     site.ok(trim(1));
     rewind(&mut site);

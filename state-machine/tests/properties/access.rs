@@ -109,7 +109,7 @@ impl Plain {
         }
         if let Some(giver) = by.map(|name| &self.rules[name]) {
             let only_administrators_may =
-                self.level >= FormatLevel::SEALS && *enforced != self.enforced;
+                self.level >= FormatLevel::V0_8 && *enforced != self.enforced;
             if only_administrators_may && !may(giver, Action::Admin, None) {
                 return refuse((Action::Admin, None));
             }
@@ -219,7 +219,7 @@ fn rules(level: FormatLevel) -> impl Strategy<Value = Rules> {
 fn ask(level: FormatLevel) -> impl Strategy<Value = Ask> {
     let mut others =
         vec![Action::Create, Action::Delete, Action::Trim, Action::Fence, Action::Configure];
-    if level >= FormatLevel::KAFKA {
+    if level >= FormatLevel::V0_8 {
         others.push(Action::Read);
     }
     let changes = btree_map(select(&NAMES[..]), option::weighted(0.8, rules(level)), 1..3);
@@ -241,9 +241,9 @@ fn by() -> impl Strategy<Value = Option<&'static str>> {
 /// The commands of one entry, with their callers.
 type Entry = Vec<(Option<&'static str>, Ask)>;
 
-/// A history at the level that introduced principals, or at the highest.
+/// A history at the first level with principals, or at the highest.
 fn history() -> impl Strategy<Value = (FormatLevel, Vec<Entry>)> {
-    select(vec![FormatLevel::ACCESS, FormatLevel::HIGHEST])
+    select(vec![FormatLevel::V0_7, FormatLevel::HIGHEST])
         .prop_flat_map(|level| (Just(level), vec(vec((by(), ask(level)), 1..5), 1..40)))
 }
 

@@ -110,7 +110,7 @@ fn step() -> impl Strategy<Value = Step> {
 /// Before anything else: the level, an owner with a limit, and its logs.
 fn beginning() -> Vec<Command> {
     let raise =
-        Command::RaiseLevel(RaiseLevel { level: FormatLevel::LOSSES, version: "0.7.0".to_owned() });
+        Command::RaiseLevel(RaiseLevel { level: FormatLevel::V0_7, version: "0.7.0".to_owned() });
     let admin = Rule { actions: [Action::Admin].into_iter().collect(), logs: Logs::All };
     let quotas = Quotas { stored_bytes: Some(MOST_STORED), ..Quotas::default() };
     let principal = Principal { rules: vec![admin], quotas, ..Principal::default() };

@@ -48,8 +48,7 @@ fn items(stream: &[Resolved], forms: &[Form]) -> Vec<ApplyItem> {
         ..Retention::default()
     });
     let limit = SetRetention { name: LogName::new("a").unwrap(), retention, incarnation: None };
-    let mut raise =
-        Some(RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() });
+    let mut raise = Some(RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() });
     let mut forms = forms.iter().copied().cycle();
     let mut items = Vec::new();
     for resolved in stream {

@@ -139,7 +139,7 @@ proptest! {
 
     #[test]
     fn records_go_as_a_plain_list_says(steps in vec(step(), 1..60), cuts in vec(any::<bool>(), 64)) {
-        let raise = Command::RaiseLevel(RaiseLevel { level: FormatLevel::RETENTION, version: "0.4.0".to_owned() });
+        let raise = Command::RaiseLevel(RaiseLevel { level: FormatLevel::V0_7, version: "0.7.0".to_owned() });
         let mut first = EntryBuilder::new();
         first.push(&raise);
         let first = ApplyItem {

@@ -1,5 +1,4 @@
 //! The store on disk: what is left after each kind of exit, and errors for damaged files.
-#![cfg(feature = "rocksdb")]
 
 mod cold;
 mod damage;

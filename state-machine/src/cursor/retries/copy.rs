@@ -110,7 +110,7 @@ pub(crate) fn hold_back<'a, V: View>(
     of: Incarnation,
     names: impl IntoIterator<Item = &'a str>,
 ) -> Result<(), ViewError> {
-    if !session.has(FormatLevel::SERVICE) {
+    if !session.has(FormatLevel::V0_10) {
         return Ok(());
     }
     for name in names {

@@ -22,7 +22,7 @@ pub(crate) fn load<'a, V: View>(
     cursor: &Cursor,
 ) -> Result<Option<Retries<'a>>, ViewError> {
     match cursor.mode {
-        Mode::Shared if session.has(FormatLevel::SERVICE) => Retries::load(session, of, name),
+        Mode::Shared if session.has(FormatLevel::V0_10) => Retries::load(session, of, name),
         _ => Ok(None),
     }
 }
@@ -105,8 +105,7 @@ pub(crate) fn page_out<V: View>(
     name: &str,
     cursor: &mut Cursor,
 ) -> Result<(), ViewError> {
-    let needs_pages =
-        session.has(FormatLevel::SERVICE) && cursor.waiting().count() > RETRIES_IN_ROW;
+    let needs_pages = session.has(FormatLevel::V0_10) && cursor.waiting().count() > RETRIES_IN_ROW;
     let mut retries = match load(session, of, name, cursor)? {
         Some(retries) => retries,
         None if needs_pages => Retries::new(of, name),

@@ -25,7 +25,7 @@ pub struct MirrorTies {
 answer!(MirrorTies => Noted(count: usize));
 
 impl Replicated for MirrorTies {
-    const KINDS: Kinds = &[(MIRROR_TIES, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[(MIRROR_TIES, FormatLevel::V0_9)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(MIRROR_TIES);

@@ -180,7 +180,7 @@ pub(crate) fn begin<V: View>(
     session: &mut Session<'_, V>,
     earlier_level: FormatLevel,
 ) -> Result<(), ViewError> {
-    let begins = earlier_level < FormatLevel::SAFEGUARDS && session.has(FormatLevel::SAFEGUARDS);
+    let begins = earlier_level < FormatLevel::V0_9 && session.has(FormatLevel::V0_9);
     if begins && session.group.logs > 1 {
         let row = RecordedSince { at: session.now(), earlier_level }.encode();
         session.fold(&row);

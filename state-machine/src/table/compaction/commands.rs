@@ -41,7 +41,7 @@ pub struct SetCleanup {
 answer!(SetCleanup => TableLimitsSet(log: LogDescription));
 
 impl Replicated for SetCleanup {
-    const KINDS: Kinds = &[(SET_CLEANUP, FormatLevel::SAFEGUARDS)];
+    const KINDS: Kinds = &[(SET_CLEANUP, FormatLevel::V0_9)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(SET_CLEANUP);
@@ -106,8 +106,7 @@ pub struct Compact {
 answer!(Compact => Compacted(incarnation: Incarnation, has_more: bool));
 
 impl Replicated for Compact {
-    const KINDS: Kinds =
-        &[(COMPACT, FormatLevel::SAFEGUARDS), (COMPACT_AND_MOVE, FormatLevel::SERVICE)];
+    const KINDS: Kinds = &[(COMPACT, FormatLevel::V0_9), (COMPACT_AND_MOVE, FormatLevel::V0_10)];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(if self.moves_rows { COMPACT_AND_MOVE } else { COMPACT });

@@ -49,7 +49,7 @@ const TOPIC_ATTRIBUTES: [&str; 2] = ["kafka.compacts", "kafka.partition_of"];
 /// table's rows or of its log's start. The caller stores the log.
 pub(crate) fn adopt<V: View>(session: &Session<'_, V>, log: &mut LogMeta) -> Result<(), ViewError> {
     let may_change = log.table.as_ref().is_some_and(|table| !table.is_topic());
-    if may_change && session.has(FormatLevel::SAFEGUARDS) {
+    if may_change && session.has(FormatLevel::V0_9) {
         let found = attributes::load(session, log)?;
         adopt_with(session, log, found.as_ref().map(|found| &found.attributes));
     }
@@ -63,7 +63,7 @@ pub(crate) fn adopt_with<V>(
     attributes: Option<&Attributes>,
 ) {
     let Some(table) = log.table.as_deref_mut() else { return };
-    if !session.has(FormatLevel::SAFEGUARDS) {
+    if !session.has(FormatLevel::V0_9) {
         return;
     }
     let has = |name: &str| attributes.is_some_and(|all| all.entries().contains_key(name));

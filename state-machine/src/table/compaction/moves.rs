@@ -1,5 +1,5 @@
 //! Moves rows to the [place](crate::table::layout) that their table uses for new rows: after the
-//! group has reached [`FormatLevel::SERVICE`], and after a plain table has become a topic.
+//! group has reached [`FormatLevel::V0_10`], and after a plain table has become a topic.
 //!
 //! A move changes nothing that readers see. Each step is a Raft entry, so it survives any crash. Steps
 //! go in the order of keys, which is the order of the old records on the disk.
@@ -22,7 +22,7 @@ pub(crate) fn begin_all<V: View>(
     session: &mut Session<'_, V>,
     earlier_level: FormatLevel,
 ) -> Result<(), ViewError> {
-    if earlier_level >= FormatLevel::SERVICE || !session.has(FormatLevel::SERVICE) {
+    if earlier_level >= FormatLevel::V0_10 || !session.has(FormatLevel::V0_10) {
         return Ok(());
     }
     for name in session.names_around([""].into_iter())? {
@@ -37,7 +37,7 @@ pub(crate) fn begin_all<V: View>(
 
 /// Schedules an adopted table.
 pub(super) fn begin<V>(session: &Session<'_, V>, table: &mut Table) {
-    if session.has(FormatLevel::SERVICE) && table.keys + table.deletions > 0 {
+    if session.has(FormatLevel::V0_10) && table.keys + table.deletions > 0 {
         table.state_mut().move_from = Some(Bytes::new());
     }
 }

@@ -130,7 +130,7 @@ pub(crate) fn vacate<V: View>(
     offset: Offset,
 ) -> Result<(), ViewError> {
     if let Some(state) = table.compaction.as_mut().filter(|state| state.replaced > 0)
-        && session.has(FormatLevel::SERVICE)
+        && session.has(FormatLevel::V0_10)
         && exists(session, of, offset)?
     {
         Replaced::load(session, of, offset)?.remove(session, of, state)?;
