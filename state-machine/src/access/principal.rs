@@ -211,19 +211,19 @@ impl Principal {
 
     /// Whether a rule names this action. Earlier format levels don't know all actions.
     #[must_use]
-    pub fn names(&self, action: Action) -> bool {
+    pub(super) fn names(&self, action: Action) -> bool {
         self.rules.iter().any(|rule| rule.actions.iter().any(|named| named == action))
     }
 
     /// Whether a rule is about a topic. Earlier format levels have no such rules.
     #[must_use]
-    pub fn names_a_topic(&self) -> bool {
+    pub(super) fn names_a_topic(&self) -> bool {
         self.rules.iter().any(|rule| matches!(rule.logs, Logs::Topic(_)))
     }
 
     /// Whether a rule's prefix ends with '-' or '_'. Earlier format levels have no such rules.
     #[must_use]
-    pub fn names_a_word_prefix(&self) -> bool {
+    pub(super) fn names_a_word_prefix(&self) -> bool {
         self.rules.iter().any(|rule| rule.logs.is_word_prefix())
     }
 

@@ -16,7 +16,7 @@ pub(crate) const BEHIND_MS: u64 = 1000;
 
 impl GroupClock {
     /// Follows an entry of `term` with the leader's wall-clock time and, usually, its tenure.
-    pub fn follow(&mut self, term: Term, wall: TimestampMs, tenure: Option<Tenure>) -> Step {
+    pub(super) fn follow(&mut self, term: Term, wall: TimestampMs, tenure: Option<Tenure>) -> Step {
         let grant = if term == self.term { 0 } else { GRANT_MS * 10 };
         let passed = self.count_tenure(term, tenure);
         let most =

@@ -99,7 +99,7 @@ impl LinkChange {
 impl ChangeLink {
     /// Whether it needs [`FormatLevel::V0_9`].
     #[must_use]
-    pub fn concerns_topics(&self) -> bool {
+    fn concerns_topics(&self) -> bool {
         matches!(
             self.change,
             LinkChange::Extend

@@ -1582,7 +1582,7 @@ type AppendPart struct {
 	// Plain records, for calls made by hand. The server serializes them.
 	Records    []*Record         `protobuf:"bytes,4,rep,name=records,proto3" json:"records,omitempty"`
 	Conditions *AppendConditions `protobuf:"bytes,5,opt,name=conditions,proto3" json:"conditions,omitempty"`
-	// Send this only on a connection that has answered with `accepts_packed`.
+	// The batch in compressed form.
 	Packed *Packed `protobuf:"bytes,6,opt,name=packed,proto3" json:"packed,omitempty"`
 	// The size of these records as a Kafka producer sent them, for Kafka's `retention.bytes`. Absent: the size of
 	// `packed.bytes` with PACKING_KAFKA, and otherwise that of the plain batch.
