@@ -14,9 +14,7 @@ use crate::{
     Archive, Damage, Point, Result, Span, codec,
     error::split_damage,
     format::{Batches, Block},
-    layout,
-    packer::BLOCK_BYTES,
-    task,
+    layout, task,
 };
 
 /// A sequential read keeps this many chunks of this size under way.
@@ -133,17 +131,6 @@ impl Archive {
         self.read(point.header().chain, self.wanted_blocks(point, wanted.clone()), wanted)
     }
 
-    /// Like [`batches`](Self::batches), but reads only the blocks that hold a single batch of more than 1 MiB.
-    pub fn large_batches(
-        &self,
-        point: &Point,
-        spans: Vec<Span>,
-    ) -> BoxStream<'static, Result<LogBatches>> {
-        let wanted = wanted(point.as_stored(spans));
-        let located = self.wanted_blocks(point, wanted.clone()).map_ok(only_large).boxed();
-        self.read(point.header().chain, located, wanted)
-    }
-
     /// Reads blocks that overlap the wanted offsets, in order and a few chunks at a time.
     pub(crate) fn read(
         &self,
@@ -211,11 +198,6 @@ impl Archive {
         })
         .await
     }
-}
-
-pub(crate) fn only_large(mut blocks: Vec<Located>) -> Vec<Located> {
-    blocks.retain(|located| located.block.raw_bytes as usize > BLOCK_BYTES);
-    blocks
 }
 
 fn is_adjacent(a: &Located, b: &Located) -> bool {

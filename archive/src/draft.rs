@@ -199,7 +199,7 @@ impl<'a> Draft<'a> {
 
     async fn add_change(&mut self, change: LogChange, history: Option<HistoryPoint>) -> Result<()> {
         let LogChange { name, incarnation, batches, .. } = change;
-        // Older nodes export excluded logs too.
+        // The manifest decides, whatever the export was opened with.
         if self.writer.archive.manifest().excludes(&name) {
             return Ok(());
         }
@@ -235,7 +235,7 @@ impl<'a> Draft<'a> {
         log.add_rows(&name, &rows)?;
         let mut rows = rows.rows;
         let from_offset = log.rows_end;
-        // Nodes before release 0.10.0 send the resumed rows again.
+        // A row that was resumed must not be stored twice.
         rows.retain(|row| row.offset >= from_offset);
         log.rows_end = rows.last().map_or(from_offset, |row| row.offset + 1);
         let changed_from = log.delta.info().map_or(0, uploads::rows::changed_from);

@@ -78,16 +78,6 @@ impl Archive {
         self.read(point.header().chain, located, blocks::wanted(spans))
     }
 
-    /// Like [`stored_rows`](Self::stored_rows), but reads only the blocks that hold a single row of more than 1 MiB.
-    pub fn large_stored_rows(
-        &self,
-        point: &Point,
-        spans: Vec<Span>,
-    ) -> BoxStream<'static, Result<LogBatches>> {
-        let located = stream::iter([Ok(blocks::only_large(locate(point, &spans)))]).boxed();
-        self.read(point.header().chain, located, blocks::wanted(spans))
-    }
-
     /// The records within the spans, as rows.
     pub fn records_as_rows(
         &self,

@@ -25,7 +25,7 @@ const FLAG_BYTES: usize = 2;
 /// The limit on [`record_bytes`].
 pub const MAX_RECORD_BYTES: usize = 10 << 20;
 
-/// The same limit below format level 15. Records up to this size suit every release.
+/// The same limit for entries below format level 15, which a node may still have to apply.
 pub const MAX_SMALL_RECORD_BYTES: usize = 1 << 20;
 
 /// The size of the largest plain batch that has only one record. The excess covers the record's framing.

@@ -111,20 +111,6 @@ impl Trust {
         Ok(Accepted { ends, issuer, certificate: facts, expired })
     }
 
-    /// An alias of [`Self::verify`].
-    ///
-    /// # Errors
-    /// The same as [`Self::verify`].
-    pub fn judge(
-        &self,
-        chain: (&CertificateDer<'_>, &[CertificateDer<'_>]),
-        usage: Usage,
-        now: UnixTime,
-        grace: Duration,
-    ) -> Result<Accepted, Error> {
-        self.verify(chain, usage, now, grace)
-    }
-
     /// Returns the validity of the authority above the certificate that expires first.
     fn verify_path(
         &self,

@@ -90,9 +90,7 @@ async fn end_standing_holds(client: &Client, name: &str, patterns: &[String]) ->
             ..HoldNewLogsRequest::default()
         })
     });
-    let mut errors = futures::future::join_all(calls).await.into_iter().filter_map(Result::err);
-    // A group with nodes of an older release has none.
-    errors.find(|error| error.kind() != ErrorKind::Unsupported).map_or(Ok(()), Err)
+    futures::future::join_all(calls).await.into_iter().try_for_each(|answer| answer.map(drop))
 }
 
 /// The archive to forget. Without its store, it may have any log.

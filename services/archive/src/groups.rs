@@ -6,8 +6,7 @@ use quorate_client::{Client, Error};
 use quorate_kit::output::units;
 use quorate_proto::{copy::v1::Open, route::Layout};
 
-/// The cluster's groups. An export tells them if group 0 has a majority. A list of links needs
-/// none, but a node before 0.9.0 has to reach a replica of every group for it.
+/// The cluster's groups. An export tells them if group 0 has a majority. A list of links needs none.
 pub async fn layout(client: &Client, patterns: &[String]) -> Result<Layout, Error> {
     let exported = Box::pin(async {
         let open = Open { patterns: patterns.to_vec(), ..Open::default() };

@@ -188,7 +188,7 @@ pub async fn run(args: &StatusArgs, global: &Global, output: Output) -> Result<E
 async fn was_read_back(archive: &Archive, chains: &[Chain]) -> Result<bool, Error> {
     let newest_two = chains.iter().rev().filter(|chain| chain.last_round > 0).take(2);
     for chain in newest_two.filter(|chain| chains::is_sound(chain)) {
-        // Archivers of release 0.8.0 leave only the mark.
+        // An archive of release 0.8.0 has only the mark.
         if archive.verification(chain.number).await?.completed_ms > 0
             || archive.verified(chain.number).await? > 0
         {
@@ -273,7 +273,7 @@ fn attention(
     if document.lacks_principals && document.patterns.iter().any(|pattern| pattern == "*") {
         found.push(
             "The principals are not archived. The archiver needs read on _quorate/audit; with \
-             --tokens or nodes before release 0.9.0, it needs access. Group 0 must be available."
+             --tokens, it needs access. Group 0 must be available."
                 .into(),
         );
     }

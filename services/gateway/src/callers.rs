@@ -64,8 +64,7 @@ impl Caller {
     }
 }
 
-/// Whether a request ends with this error from `WhoAmI`. The call itself reports any other error. Nodes before 0.8.0
-/// don't know the question.
+/// Whether a request ends with this error from `WhoAmI`. The call itself reports any other error.
 fn fails_check(error: &Error, was_accepted: bool) -> bool {
     use quorate_client::ErrorKind::{NotAllowed, NotAuthenticated};
     matches!(error.kind(), NotAuthenticated | NotAllowed) || (!was_accepted && error.is_retryable())
@@ -166,11 +165,7 @@ impl Callers {
         // A client can't be built only if the token would be sent in plaintext.
         let unsupported = |why: Error| Problem::of(ErrorKind::Unsupported, why.message());
         let unchecked = self.tokens.unchecked(token).build().map_err(unsupported)?;
-        let principal = match unchecked.who_am_i().await {
-            Ok(who) => who.name,
-            Err(error) if fails_check(&error, false) => return Err(error.into()),
-            Err(_) => String::new(),
-        };
+        let principal = unchecked.who_am_i().await?.name;
         let client = self.tokens.builder(token, &principal).build().map_err(unsupported)?;
         let now = Instant::now();
         let mut known = self.known.lock();

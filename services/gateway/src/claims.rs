@@ -356,7 +356,7 @@ pub fn document<'a>(
         "retry_after_ms": claimed.retry_after.map(|time| time.as_millis() as u64),
         "next_offset": claimed.next_offset,
         "full": notes.is_full,
-        "takes_untried": notes.takes_untried,
+        "takes_untried": true,
         "missed": missed.map(|Missed { offsets, records }| {
             json!({ "from_offset": offsets.start, "to_offset": offsets.end, "records": records })
         }),

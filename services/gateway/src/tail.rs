@@ -138,7 +138,7 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     }
     let wanted = |consistency: Consistency| -> Tail {
         // The caller decides how long to wait.
-        let tail = client.tail(&call.log).header_interval(STATE_EVERY).patience(None);
+        let tail = client.tail(&call.log).header_interval(STATE_EVERY).resume_timeout(None);
         let tail = tail.consistency(consistency).on_trimmed(on_trimmed);
         let tail = if is_compacted { tail.compacted() } else { tail };
         let tail = match start {

@@ -24,7 +24,8 @@ Usage: services/kafka/clients/check.sh [--against quorate|apache] [CLIENT...]
        services/kafka/clients/check.sh --transactions java|librdkafka|kafkajs   (from the fault suite)
 
 Without arguments, all clients run against both servers. They are installed into target/peers/kafka-clients.
-With --next-to, one of the two gateways is of that release, which jepsen/upgrade.sh builds.
+With --next-to, one of the two gateways is of that commit, which jepsen/upgrade.sh builds. Gateways serve side by
+side only with those of the previous release: 104104aa is 0.10.0.
 
 Clients: ${ALL[*]}
 

@@ -46,12 +46,6 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// Whether producers can do without the names of topics. A gateway of version 0.8.0 tells them
-    /// no ids, and such a node doesn't list a topic for a caller that may only append to it.
-    pub fn may_produce_by_id(&self) -> bool {
-        !self.brokers.has_old_gateway() && !self.health.findings().has_old_node
-    }
-
     /// Tells the operator about a problem that no client is told about.
     pub fn report(&self, text: &str) {
         self.service.report(text);

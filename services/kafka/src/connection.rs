@@ -192,7 +192,7 @@ impl Requests<'_> {
                 ApiKey::Produce => dispatch::produce(&mut pipeline, call, request).await?,
                 ApiKey::ListOffsets => start(dispatch::other(call, request)?),
                 ApiKey::ApiVersions => {
-                    let answer = wire::api_versions(&request, call.gateway.may_produce_by_id());
+                    let answer = wire::api_versions(&request);
                     Box::pin(std::future::ready(answer.map(Outgoing::from)))
                 }
                 _ => dispatch::other(call, request)?,

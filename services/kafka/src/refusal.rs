@@ -36,7 +36,7 @@ impl Refusal {
     }
 }
 
-/// Whether a node has lower limits than the gateway, because of its release, its format level or its settings.
+/// Whether a node has lower limits than the gateway, because of its settings.
 fn is_too_large(error: &Error) -> bool {
     matches!(error.limit(), Some(("record_bytes" | "batch_bytes" | "limits.max_request_mb", _)))
 }
@@ -67,7 +67,7 @@ impl From<Error> for Refusal {
             | Kind::ReadOnly => Kafka::PolicyViolation,
             Kind::StorageFull => Kafka::KafkaStorageError,
             Kind::Trimmed | Kind::OutOfRange => Kafka::OffsetOutOfRange,
-            Kind::Invalid | Kind::Unsupported if is_too_large(&error) => Kafka::MessageTooLarge,
+            Kind::Invalid if is_too_large(&error) => Kafka::MessageTooLarge,
             Kind::Invalid => Kafka::InvalidRequest,
             Kind::Unsupported => Kafka::UnsupportedForMessageFormat,
             _ if error.is_retryable() => Kafka::RequestTimedOut,

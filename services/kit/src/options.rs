@@ -64,6 +64,9 @@ pub struct Global {
     #[arg(long, global = true, value_enum, default_value_t, help_heading = "Global options")]
     #[arg(hide_possible_values = true, value_name = "WHEN", hide_short_help = true)]
     pub color: Color,
+    /// Clients also use a cluster whose upgrade is unfinished. See [`Self::allowing_previous_release`].
+    #[arg(skip)]
+    pub allow_previous_release: bool,
 }
 
 impl Global {
@@ -78,6 +81,13 @@ impl Global {
     #[must_use]
     pub fn without_credentials(&self) -> Self {
         Self { certificate: None, key: None, token_file: None, ..self.clone() }
+    }
+
+    /// The same cluster, even if it still runs the previous release. Only the steps of an upgrade and
+    /// a mirror's source may use this, because such nodes ignore the fields that they don't know.
+    #[must_use]
+    pub fn allowing_previous_release(&self) -> Self {
+        Self { allow_previous_release: true, ..self.clone() }
     }
 
     /// How long one request may take, retries included.

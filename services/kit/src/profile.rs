@@ -82,6 +82,7 @@ pub async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
         given_timeout: here.given_timeout,
         color: here.color,
         other_sites: Default::default(),
+        allow_previous_release: here.allow_previous_release,
     })?;
     let no_endpoints = || Failure::refused(format!("{} has no endpoints", from.display()));
     Ok(members.ok_or_else(no_endpoints)?.complete(&other, false).await)

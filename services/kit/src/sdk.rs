@@ -100,6 +100,7 @@ pub fn builder(global: &Global) -> ClientBuilder {
     builder
         .on_notice(|_| {})
         .request_timeout(global.timeout())
+        .allow_previous_release(global.allow_previous_release)
         .wait_for_switch(global.other_sites.wait_for_switch)
         .follow_promotions(global.other_sites.follow_promotions)
 }

@@ -106,9 +106,8 @@ impl Search {
                     self.rows.extend(found.rows);
                     self.has_ids |= found.has_ids;
                 }
-                // A gateway creates a table for its first id, and an old cluster has no tables at all.
-                Err(error)
-                    if matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::Unsupported) => {}
+                // A gateway creates a table for its first id.
+                Err(error) if error.kind() == ErrorKind::LogNotFound => {}
                 Err(error) => {
                     let why = escaped(error.message().as_bytes());
                     self.problem.get_or_insert(format!("{table} could not be read: {why}"));

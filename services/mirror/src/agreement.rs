@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use futures::future::{try_join, try_join_all};
 use quorate_client::{
-    ErrorKind, LogInfo,
+    LogInfo,
     copy::{Fork, LogProbe, Open, ProbedLog},
 };
 use quorate_proto::v1::StoredBatch;
@@ -19,7 +19,7 @@ pub(crate) fn is_same_batch(one: &StoredBatch, other: &StoredBatch) -> bool {
 pub(crate) type Logs = BTreeMap<String, LogInfo>;
 
 impl Site {
-    /// Returns the answers in the same order. They are empty at a release before 0.9.0.
+    /// Returns the answers in the same order.
     pub async fn probe(
         &self,
         patterns: &[String],
@@ -53,10 +53,7 @@ impl Site {
         if export.opened().groups > self.groups {
             return Err(crate::Error::Split);
         }
-        match export.probe(&probes).await {
-            Err(error) if error.kind() == ErrorKind::Invalid => Ok(Vec::new()),
-            answers => Ok(answers?),
-        }
+        Ok(export.probe(&probes).await?)
     }
 }
 

@@ -1,9 +1,9 @@
 //! Kafka's transactions during a switch. They are stored in tables that belong to no link, so an unfinished one can't
 //! follow its partitions.
 //!
-//! While a table has the drain row, gateways open no transaction in it. That only makes the wait short: older gateways
-//! ignore the row, a table may be new, and the caller may not be allowed to write it. The switch is safe because it
-//! reads the tables again after the seal.
+//! While a table has the drain row, gateways open no transaction in it. That only makes the wait short: a table may
+//! be new, and the caller may not be allowed to write the row. The switch is safe because it reads the tables again
+//! after the seal.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -210,7 +210,6 @@ impl<'a> Drain<'a> {
 }
 
 /// The ids whose transactions are unfinished, and have not changed since `time_ms`.
-#[cfg(feature = "commands")]
 pub(crate) async fn unfinished_since(
     site: &Client,
     time_ms: u64,
@@ -274,10 +273,8 @@ impl Watched {
                 Err(error) if error.kind() == ErrorKind::OutOfRange && self.exists() => {
                     self.forget()
                 }
-                // A cluster without tables has no transactions either.
-                Err(error)
-                    if matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::Unsupported) =>
-                {
+                // A gateway creates a table for its first id.
+                Err(error) if error.kind() == ErrorKind::LogNotFound => {
                     self.forget();
                     return Ok(());
                 }

@@ -227,8 +227,8 @@ fn refuse_only_copies<'a>(
     )))
 }
 
-/// A source that keeps its half of the link may refuse appends (`--max-loss`), and a runner of
-/// release 0.8.0 could take [`detach`] for a failover. A deletion that has begun may always finish.
+/// A source that keeps its half of the link may refuse appends (`--max-loss`). A deletion
+/// that has begun may always finish.
 async fn refuse_runner(site: &Site) -> Result<()> {
     let has_begun = site.rows.len() < site.groups as usize || site.rows.iter().any(is_ending);
     if has_begun || !has_copy_role(site) {

@@ -88,7 +88,6 @@ impl Error {
     }
 
     /// Whether a site, or one of its groups, did not answer.
-    #[cfg(feature = "commands")]
     pub(crate) fn is_outage(&self) -> bool {
         matches!(
             self.kind(),

@@ -20,7 +20,6 @@
 //! | `commands` | `quorate mirror` |
 
 mod agreement;
-#[cfg(feature = "commands")]
 pub mod commands;
 mod drain;
 mod ending;

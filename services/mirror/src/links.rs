@@ -28,13 +28,11 @@ pub(crate) fn bound_of(rows: &[LinkStatus]) -> u64 {
     rows.iter().map(wanted_max_loss_ms).max().unwrap_or_default()
 }
 
-/// Gives the old source's bound on loss to the groups of the `new` one that have none. It begins
-/// suspended, so groups below format level 15 can't get it.
+/// Gives the old source's bound on loss to the groups of the `new` one that have none. It begins suspended.
 pub(crate) async fn inherit_bound(new: &Site, old: &Site) -> Result<()> {
     let max_loss_ms = bound_of(&old.rows);
     if max_loss_ms > 0 {
-        let has_none =
-            |row: &LinkStatus| row.max_loss_ms == 0 && row.suspended_max_loss_ms == Some(0);
+        let has_none = |row: &LinkStatus| row.max_loss_ms == 0 && row.suspended_max_loss_ms() == 0;
         new.change(Change::SuspendMaxLossMs(max_loss_ms), has_none).await?;
     }
     Ok(())

@@ -8,16 +8,11 @@ use quorate_client::{
 
 use crate::{Event, Mirror, Result, site::Site};
 
-/// Whether a site is too old for a change, or is in no state for it.
-fn is_declined(kind: Option<ErrorKind>) -> bool {
-    matches!(kind, Some(ErrorKind::Unsupported | ErrorKind::Invalid | ErrorKind::Conflict))
-}
-
 /// Deletes the link in the groups that wait for a rejoin, and lets them remember it. Returns
 /// `false` if they can't.
 pub(crate) async fn retire(site: &Site) -> Result<bool> {
     match site.change(Change::Retire(DeleteLink {}), |row| row.forced).await {
-        Err(error) if is_declined(error.kind()) => Ok(false),
+        Err(error) if error.kind() == Some(ErrorKind::Conflict) => Ok(false),
         answers => Ok(!answers?.is_empty()),
     }
 }
@@ -44,8 +39,7 @@ impl Mirror {
                     Ok(_) => revived = true,
                     // The caller goes on to report that the link is missing or hidden.
                     Err(error)
-                        if is_declined(Some(error.kind()))
-                            || error.kind() == ErrorKind::NotAllowed =>
+                        if matches!(error.kind(), ErrorKind::Conflict | ErrorKind::NotAllowed) =>
                     {
                         break;
                     }

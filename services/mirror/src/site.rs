@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join, join_all, try_join_all};
 use quorate_client::{
-    Client, ErrorKind, LogInfo,
+    Client, LogInfo,
     copy::{
         Change, ChangeLinkResponse, CursorState, Cut, CutEnd, LinkKey, LinkNotice, LinkRole,
         LinkStatus, ListLinksResponse, Open,
@@ -204,7 +204,7 @@ impl Site {
         }
     }
 
-    /// The link's patterns on which the caller lacks `replicate` here. Nodes before 0.10.0 name none.
+    /// The link's patterns on which the caller lacks `replicate` here.
     pub fn refused_patterns(&self) -> Vec<String> {
         let refused: BTreeSet<_> = self.rows.iter().flat_map(|row| &row.refused_patterns).collect();
         refused.into_iter().cloned().collect()
@@ -274,20 +274,13 @@ impl Site {
         Ok(join_all(calls).await.into_iter().collect::<Result<_, _>>()?)
     }
 
-    /// Leaves a notice for this copy's status, unless the site's release has none.
+    /// Leaves a notice for this copy's status.
     pub async fn notify(
         &self,
         notice: LinkNotice,
         wanted: impl Fn(&LinkStatus) -> bool,
     ) -> Result<()> {
-        match self.change(Change::Notice(notice.into()), wanted).await {
-            Err(error)
-                if matches!(error.kind(), Some(ErrorKind::Unsupported | ErrorKind::Invalid)) =>
-            {
-                Ok(())
-            }
-            result => result.map(drop),
-        }
+        self.change(Change::Notice(notice.into()), wanted).await.map(drop)
     }
 
     /// A linearizable view of one group's logs.

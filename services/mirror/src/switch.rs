@@ -122,7 +122,7 @@ impl Mirror {
         }
         Err(Error::Transactions(format!(
             "Kafka transactions were unfinished after each of {SEALS} seals, last those of {unfinished}. \
-             Refusing new ones needs gateways of 0.10.0, and the permission append:_kafka/*"
+             Refusing new ones needs the permission append:_kafka/*"
         )))
     }
 

@@ -1,7 +1,7 @@
 //! Keeping topics whole: a link that covers a part of a topic is extended to all of it.
 //!
 //! A name stays an exact pattern until its log has further partitions. So a link of ordinary logs
-//! needs no more permissions, groups or format levels than those logs do.
+//! needs no more permissions or groups than those logs do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -90,11 +90,10 @@ async fn list_whole(
         Ok::<_, Error>(site.list_matching(wanted).await?.logs)
     };
     listed.await.map_err(|error| match error.kind() {
-        Some(ErrorKind::NotAllowed | ErrorKind::Unsupported | ErrorKind::Invalid) if !topics.is_empty() => {
+        Some(ErrorKind::NotAllowed | ErrorKind::Invalid) if !topics.is_empty() => {
             Error::State(format!(
                 "the cluster at {} refuses a link of all partitions of {}, and nothing was changed: \
-                 {error}. That takes `replicate` on TOPIC/#, and release 0.9.0 on all nodes; with \
-                 older nodes, create the link with both TOPIC and TOPIC/*",
+                 {error}. That takes `replicate` on TOPIC/#",
                 site.address(),
                 name_topics(topics)
             ))
@@ -168,11 +167,11 @@ impl Mirror {
                 let new: Vec<_> = more.iter().filter(|it| !stored.contains(it)).cloned().collect();
                 crate::rings::refuse_ring(&source, &copy, &new).await?;
             }
-            // Only a group of the format level that extensions need shows its contact.
+            // Only a group that writes shows its contact.
             if has_more && source.rows.iter().any(|row| row.contact.is_none()) {
                 return Err(Error::State(
-                    "adding logs needs release 0.9.0 on all nodes of the source, and no unfinished \
-                     switch; nothing was changed".to_owned(),
+                    "logs can't be added while a switch is unfinished; nothing was changed"
+                        .to_owned(),
                 ));
             }
             // The copy is first, because another link may have a partition there.
@@ -187,13 +186,7 @@ impl Mirror {
                         Change::Extend(ExtendLink {}),
                     ));
                 }
-                try_join_all(calls).await.map_err(|error| match error.kind() {
-                    ErrorKind::Invalid | ErrorKind::Unsupported => Error::State(format!(
-                        "the cluster at {} needs release 0.9.0 on all nodes to extend a link: {error}",
-                        site.address()
-                    )),
-                    _ => error.into(),
-                })?;
+                try_join_all(calls).await?;
             }
             if !added.is_empty() {
                 self.emit(Event::Extended { topics: added.clone() });

@@ -1,8 +1,7 @@
 //! Compares a restored cluster with its archive.
 //!
 //! An archive is cheap to read only in its own order, so each side is reduced to digests. A restored
-//! table goes on compacting, and below format level 15 its rows go on expiring. So the cluster is read
-//! first, and sets the offsets.
+//! table goes on compacting, so the cluster is read first, and sets the offsets.
 
 use std::{
     collections::{BTreeMap, HashMap},

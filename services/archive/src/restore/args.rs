@@ -134,7 +134,7 @@ impl RestoreArgs {
         names.into_iter().flatten().any(|name| self.selects(name))
     }
 
-    /// Patterns that match at least the logs that are taken, and that nodes of every release know.
+    /// Patterns that match at least the logs that are taken.
     pub(super) fn export_patterns(&self) -> Vec<String> {
         /// The limit of `Open.patterns`.
         const MAX_PATTERNS: usize = 64;

@@ -26,34 +26,13 @@ pub(super) async fn settle(plan: &Plan, client: &Client, output: Output) -> Resu
     for log in tables(plan).filter(|log| log.stage != Stage::Finished) {
         let name = &log.name;
         let (copy, _) = client.describe_log(name, &Consistency::linearizable()).await?;
-        let overdue = match overdue::rows(client, &copy, units::now_ms()).await {
-            Err(error) if error.kind() == ErrorKind::NotAllowed => {
-                output.remark(&format!(
-                    "without the permission `read`, the overdue rows of {name} can't be counted"
-                ));
-                None
-            }
-            counted => Some(counted?),
-        };
-        all_overdue += overdue.unwrap_or(0);
-        match client.set_expiry(name, plan.resume_retention, Some(copy.incarnation)).await {
-            Ok(_) => {}
-            Err(error) if error.kind() != ErrorKind::Unsupported => return Err(error.into()),
-            Err(_) if overdue == Some(0) => output.remark(&format!(
-                "the rows of {name} go on expiring, because the cluster is below format level 15"
+        match overdue::rows(client, &copy, units::now_ms()).await {
+            Err(error) if error.kind() == ErrorKind::NotAllowed => output.remark(&format!(
+                "without the permission `read`, the overdue rows of {name} can't be counted"
             )),
-            Err(_) => {
-                return Err(Failure::refused(format!(
-                    "{} of the rows of {name} would expire at once, and below format level 15 the \
-                     cluster can't prevent that. The restored logs can be read, but are unfinished",
-                    overdue.map_or_else(|| "an unknown number".to_owned(), units::grouped)
-                ))
-                .advise(
-                    "upgrade all nodes, and repeat this command. To let old rows and records \
-                     expire instead, repeat it with --resume-retention",
-                ));
-            }
+            counted => all_overdue += counted?,
         }
+        client.set_expiry(name, plan.resume_retention, Some(copy.incarnation)).await?;
     }
     Ok(all_overdue)
 }

@@ -11,7 +11,6 @@
 //! | `pin`, `reads` | keeps the chains from being deleted; resumes archive reads |
 //! | `survivors`, `choice` | what salvaged nodes have, and the source of each group |
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
-//! | `held` | a new target with `upgrade.hold` |
 //! | `group` | one group that is restored in place |
 //! | `topics` | the partitions that are taken, and those that will be missing |
 //! | `recreated` | the topics that running clients have created again |
@@ -32,11 +31,9 @@ mod defaults;
 mod expiry;
 mod fit;
 mod group;
-mod held;
 mod history;
 mod json;
 mod label;
-mod large;
 mod names;
 mod packer;
 mod parts;
@@ -60,7 +57,6 @@ use quorate_kit::{
     exit::{Exit, Failure, interrupt},
     options::Global,
     output::Output,
-    sdk,
 };
 
 pub use self::args::RestoreArgs;
@@ -115,16 +111,6 @@ struct Run<'a> {
 }
 
 impl Run<'_> {
-    async fn target(&self, lost: Option<u32>) -> Result<Target, Failure> {
-        let Self { global, output, args, .. } = *self;
-        let inspected = Target::inspect(global, args, lost).await;
-        let is_refused = inspected.as_ref().is_err_and(|failure| failure.exit == Exit::Refused);
-        if is_refused && !args.dry_run && held::release(&sdk::client(global)?, output).await? {
-            return Target::inspect(global, args, lost).await;
-        }
-        inspected
-    }
-
     async fn restore(&mut self) -> Result<(), Failure> {
         let Self { global, output, args, .. } = *self;
         // The group that has to be emptied before the logs are written.
@@ -141,13 +127,14 @@ impl Run<'_> {
         // So does each split of the target. This is its number of groups before the last one.
         let mut groups_before_split = None;
         loop {
-            let target = self.target(lost.as_ref().map(|group| group.number)).await?;
+            let target =
+                Target::inspect(global, args, lost.as_ref().map(|group| group.number)).await?;
             let mut plan = self.plan(&target, has_met_damage).await?;
             plan.notes.extend(lost.iter().flat_map(Group::archive_notes));
             let exposure = Exposure::of(&plan, args, &target);
             plan.notes.extend(exposure.as_ref().and_then(Exposure::note));
             let principals = match args.principals {
-                true => Some(Principals::plan(&mut plan, &target, output).await?),
+                true => Some(Principals::plan(&mut plan, &target).await?),
                 false => None,
             };
             if !output.is_json() {

@@ -16,7 +16,7 @@ use super::{
     archived::Archived,
     defaults, fit, group,
     label::{self, Label},
-    large, names,
+    names,
     parts::{Kind, Part},
     recreated, schedules,
     survivors::Survivors,
@@ -255,7 +255,6 @@ impl Plan {
         let mut principals = Vec::new();
         if let Some(archived) = &archived {
             logs.iter_mut().for_each(|log| archived.settle_parts(log));
-            large::check(&logs, archived, target).await?;
             // Logs that return to their own, living cluster find its current principals there.
             let replaces_all =
                 args.selects("*") && args.prefix().is_empty() && args.group.is_none();

@@ -5,7 +5,6 @@
 use quorate_kit::{
     access::{Access, Copied, Selection, Snapshot},
     exit::Failure,
-    output::Output,
 };
 
 use super::{plan::Plan, target::Target};
@@ -20,8 +19,8 @@ pub(super) struct Principals {
 
 impl Principals {
     /// Refuses what can be refused before anything is written, and adds the changes to the notes.
-    pub async fn plan(plan: &mut Plan, target: &Target, output: Output) -> Result<Self, Failure> {
-        let access = Access::of(&target.client, output);
+    pub async fn plan(plan: &mut Plan, target: &Target) -> Result<Self, Failure> {
+        let access = Access::of(&target.client);
         access.check_may_copy().await?;
         let archived = plan.archived.as_ref().expect("--principals requires --archive");
         let archive = &archived.archive;

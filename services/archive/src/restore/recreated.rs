@@ -16,9 +16,6 @@ use super::{
     topics::{id_of, topic_of},
 };
 
-/// The format level from which a copy can replace an empty log.
-const REPLACES_FROM_LEVEL: u32 = 15;
-
 /// Marks the `logs` that replace those of an empty topic. Returns the target's logs that remain.
 pub(super) fn replace_empty<'a>(
     logs: &mut [Log],
@@ -26,9 +23,6 @@ pub(super) fn replace_empty<'a>(
     notes: &mut Vec<String>,
 ) -> Cow<'a, BTreeMap<String, LogInfo>> {
     let mut remaining = Cow::Borrowed(&target.logs);
-    if target.format_level < REPLACES_FROM_LEVEL {
-        return remaining;
-    }
     let mut restored: BTreeMap<String, &mut Log> =
         logs.iter_mut().map(|log| (log.name.clone(), log)).collect();
     let mut existing: BTreeMap<(&str, &str), Vec<&LogInfo>> = BTreeMap::new();

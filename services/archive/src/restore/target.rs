@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
-use quorate_client::{Client, Consistency, ErrorKind, LogInfo, copy::LinkStatus};
+use quorate_client::{Client, Consistency, LogInfo, copy::LinkStatus};
 use quorate_kit::{
     exit::Failure,
     listing::{Listing, unavailable},
@@ -25,8 +25,6 @@ pub(super) struct Target {
     pub client: Client,
     pub cluster_id: Vec<u8>,
     pub layout: Layout,
-    /// The lowest of the groups that are written to. 0 before release 0.10.0.
-    pub format_level: u32,
     /// At least those whose names the restore may want.
     pub logs: BTreeMap<String, LogInfo>,
     /// The links that the caller may see, once for each group.
@@ -61,7 +59,6 @@ impl Target {
             try_join_all(needed.iter().map(|group| open(&client, *group, example))).await?;
         let first = opened.first().expect("every pattern can match in some group");
 
-        let format_level = opened.iter().map(|group| group.format_level).min().unwrap_or(0);
         let emptied = needed.iter().zip(&opened).find(|(group, _)| args.group == Some(**group));
         let emptied_in_term = emptied.map(|(_, opened)| opened.term);
 
@@ -100,7 +97,6 @@ impl Target {
             client,
             cluster_id: first.cluster_id.to_vec(),
             layout,
-            format_level,
             logs,
             links,
             emptied_in_term,
@@ -131,7 +127,7 @@ impl Target {
     }
 }
 
-/// Opening an export needs the same format level as writing a copy, and changes nothing.
+/// Opening an export needs the same permission as writing a copy, and changes nothing.
 async fn open(client: &Client, group: u32, log: &str) -> Result<copy::Opened, Failure> {
     let open = copy::Open { group, patterns: vec![log.to_owned()], ..Default::default() };
     let export = client.export(open, Vec::new()).await.map_err(failure)?;
@@ -153,12 +149,5 @@ fn is_needed(layout: Layout, group: u32, args: &RestoreArgs) -> bool {
 }
 
 fn failure(error: quorate_client::Error) -> Failure {
-    let too_old = error.kind() == ErrorKind::Unsupported;
-    let failure = Failure::from(error).at("the target cluster");
-    if too_old {
-        return failure.advise(
-            "a restore needs format level 9; quorate status shows what the upgrade waits for",
-        );
-    }
-    failure
+    Failure::from(error).at("the target cluster")
 }

@@ -44,7 +44,7 @@ fn agreed(readings: &[Reading], votes: usize) -> Option<Reading> {
 
 #[derive(Default)]
 pub struct Clock {
-    /// `None` until most nodes have agreed on a time. Nodes before 0.9.0 don't state theirs.
+    /// `None` until most nodes have agreed on a time.
     cluster: Cell<Option<Reading>>,
     has_warned: Cell<bool>,
 }

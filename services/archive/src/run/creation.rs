@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_archive::{Fingerprint, Store};
 use quorate_client::{
-    Client, ErrorKind,
+    Client,
     copy::{HoldingArchive, InspectRequest},
 };
 use quorate_kit::{
@@ -29,11 +29,7 @@ impl Earlier {
     /// archive would be hidden once that disk is back, and its holds would stop retention.
     pub async fn check(client: &Client, args: &RunArgs, store: &Store) -> Result<Self, Problem> {
         let request = InspectRequest { patterns: args.logs.clone(), with_rules: false };
-        let archives = match client.inspect_for_archive(request).await {
-            Ok(answer) => answer.archives,
-            Err(error) if error.kind() == ErrorKind::Unsupported => Vec::new(),
-            Err(error) => return Err(error.into()),
-        };
+        let archives = client.inspect_for_archive(request).await?.archives;
         let this = Self { archives, place: store.fingerprint().await? };
         let was_removed = this.archives.iter().any(|other| this.place == other.fingerprint.into());
         match this.archives.iter().find(|other| this.has_location_of(other)) {

@@ -16,7 +16,7 @@ use quorate_proto::v1::LogInfo;
 use super::{
     archiver::Archiver,
     exports::{Changes, Exports},
-    problem::{Problem, Trouble, warn},
+    problem::{Problem, Trouble},
     shortfalls::Duty,
     standing::StandingHolds,
 };
@@ -25,7 +25,7 @@ use crate::{chains, groups::Missing};
 /// Calls in flight. They share the leader's writes, so thousands of holds move in a second.
 const CONCURRENCY: usize = 64;
 
-/// The longest time before a log gets its hold in a cluster that has no standing holds.
+/// The longest time before the archiver notices that a log has got or lost its retention.
 const WATCH_EVERY: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +44,6 @@ pub struct Holds {
     archived: BTreeMap<String, (u64, u64)>,
     /// The logs whose cursor may differ from that.
     due: BTreeSet<String>,
-    /// The wanted logs that are a mirror's copies.
-    copies: BTreeSet<String>,
     /// The groups that the watcher can't see. Their holds stay as they are.
     unseen: Missing,
 }
@@ -69,10 +67,6 @@ impl Holds {
 
     /// The cluster has the log.
     fn seen(&mut self, log: &LogInfo) {
-        match log.retention.is_some() && !log.mirror.is_empty() {
-            true => self.copies.insert(log.name.clone()),
-            false => self.copies.remove(&log.name),
-        };
         let before = self.hold(&log.name);
         match log.retention {
             Some(_) => self.wanted.insert(log.name.clone(), log.incarnation),
@@ -84,7 +78,6 @@ impl Holds {
     /// The cursor was deleted with its log.
     fn deleted(&mut self, name: &str, incarnation: u64) {
         self.wanted.remove(name);
-        self.copies.remove(name);
         self.due.remove(name);
         if self.archived.get(name).is_some_and(|(archived, _)| *archived == incarnation) {
             self.archived.remove(name);
@@ -184,7 +177,6 @@ pub struct Placer<'a> {
     archiver: &'a Archiver,
     trouble: Trouble,
     standing: StandingHolds,
-    has_warned_of_copies: bool,
 }
 
 impl<'a> Placer<'a> {
@@ -193,16 +185,13 @@ impl<'a> Placer<'a> {
             archiver,
             trouble: archiver.trouble("hold records until they are archived"),
             standing: StandingHolds::default(),
-            has_warned_of_copies: false,
         }
     }
 
-    /// The number of logs whose holds are in place, and have an effect.
+    /// The number of logs whose holds are in place.
     pub fn held(&self) -> usize {
         let holds = self.archiver.holds.borrow();
-        let is_ignored =
-            |log: &String| self.standing.is_cluster_too_old() && holds.copies.contains(log);
-        holds.wanted.keys().filter(|log| !holds.due.contains(*log) && !is_ignored(log)).count()
+        holds.wanted.keys().filter(|log| !holds.due.contains(*log)).count()
     }
 
     /// Places the holds that last until the next run. Returns whether all calls succeeded.
@@ -230,15 +219,6 @@ impl<'a> Placer<'a> {
         let placed = calls.buffer_unordered(CONCURRENCY).fold(Ok(()), first_error);
         let unseen = archiver.holds.borrow().unseen.clone();
         let (placed, standing) = future::join(placed, self.standing.place(archiver, &unseen)).await;
-        let has_copies = !archiver.holds.borrow().copies.is_empty();
-        if has_copies
-            && self.standing.is_cluster_too_old()
-            && !std::mem::replace(&mut self.has_warned_of_copies, true)
-        {
-            let text = "a mirror's copies are not held until all nodes run release 0.9.0, so the \
-                        source's trims may become gaps";
-            warn(archiver.output, text);
-        }
         let placed = placed.and(standing).map_err(Problem::from);
         Duty::Holds.note(&archiver.service, &archiver.args, placed.as_ref().err());
         self.trouble.check(placed)

@@ -85,11 +85,9 @@ async fn rules(client: &Client, patterns: &[String]) -> Result<GetAccessResponse
     let request = InspectRequest { patterns: patterns.to_vec(), with_rules: true };
     match client.inspect_for_archive(request).await.map(|answer| answer.rules) {
         Ok(Some(rules)) => Ok(rules),
+        Ok(None) => with_tokens(client).await,
         // The caller may have `access` instead.
-        Err(error) if error.kind() != ErrorKind::Unsupported => {
-            with_tokens(client).await.map_err(|_| error)
-        }
-        _ => with_tokens(client).await,
+        Err(error) => with_tokens(client).await.map_err(|_| error),
     }
 }
 

@@ -169,7 +169,7 @@ fn explained(error: Error) -> Problem {
     }
     Problem::Unpermitted(Failure::refused(format!(
         "{}. Archiving continues, but no alarm will show if it stops. That takes configure on \
-         the archive's patterns, or with nodes before release 0.9.0, --allow 'configure:*'",
+         the archive's patterns",
         error.message()
     )))
 }

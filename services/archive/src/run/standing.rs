@@ -1,29 +1,22 @@
 //! Standing holds: each group gives the archive's cursor to a log as it gets its first retention.
 
-use std::{collections::BTreeSet, time::Instant};
+use std::collections::BTreeSet;
 
 use futures::future::join_all;
 use quorate_client::{Error, ErrorKind, copy::HoldNewLogsRequest};
 
-use super::{archiver::Archiver, timing::MINUTE};
+use super::archiver::Archiver;
 use crate::groups::Missing;
 
 #[derive(Default)]
 pub struct StandingHolds {
     /// The groups that have this run's settings.
     placed: BTreeSet<u32>,
-    /// When a group last turned out to have a node of an older release.
-    unsupported: Option<Instant>,
     /// 0 while the archiver runs, because it then moves a new cursor within seconds.
     archived_until_ms: u64,
 }
 
 impl StandingHolds {
-    /// Such a cluster also ignores holds on a mirror's copies.
-    pub fn is_cluster_too_old(&self) -> bool {
-        self.unsupported.is_some()
-    }
-
     /// The records that were appended before this time need no hold until the next run.
     pub fn archived_until(&mut self, time_ms: u64) {
         self.archived_until_ms = time_ms;
@@ -32,9 +25,6 @@ impl StandingHolds {
 
     /// Places them in the available groups that lack them. With `--hold-bytes 0`, it removes them.
     pub async fn place(&mut self, archiver: &Archiver, unseen: &Missing) -> Result<(), Error> {
-        if self.unsupported.is_some_and(|at| at.elapsed() < MINUTE) {
-            return Ok(());
-        }
         let Archiver { client, name, args, .. } = archiver;
         let is_due = |group: &u32| {
             !self.placed.contains(group)
@@ -53,13 +43,9 @@ impl StandingHolds {
             })
         });
         let answers = join_all(calls).await;
-        self.unsupported = None;
         let mut result = Ok(());
         for (group, answer) in due.into_iter().zip(answers) {
             match answer {
-                Err(error) if error.kind() == ErrorKind::Unsupported => {
-                    self.unsupported = Some(Instant::now())
-                }
                 // An archiver without holds needs no permission for them.
                 Err(error) if error.kind() != ErrorKind::NotAllowed || args.hold_bytes > 0 => {
                     result = Err(error)

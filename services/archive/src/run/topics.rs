@@ -53,20 +53,15 @@ impl Selection {
             match Self::open(client, patterns::extended(&narrow.patterns, &grown), positions).await
             {
                 Err(Problem::Cluster(error))
-                    if matches!(
-                        error.kind(),
-                        ErrorKind::NotAllowed | ErrorKind::Unsupported | ErrorKind::Invalid
-                    ) =>
+                    if matches!(error.kind(), ErrorKind::NotAllowed | ErrorKind::Invalid) =>
                 {
                     error
                 }
                 whole => return whole,
             };
         let what = format!("can't archive all partitions of a topic: {}", refusal.message());
-        let failure = Failure::refused(what).advise(format!(
-            "that takes read and configure on {topic}/#, and release 0.9.0 on all nodes; with older \
-             nodes, begin an archive with --logs={topic} '--logs={topic}/*'"
-        ));
+        let advice = format!("that takes read and configure on {topic}/#");
+        let failure = Failure::refused(what).advise(advice);
         if existing.is_none() {
             return Err(failure.into());
         }

@@ -1,6 +1,6 @@
 //! The groups that rounds leave out for a while, because their cuts meet damage without a repair.
 //!
-//! That is damage outside batches. A lost batch stops only its log, except on nodes before 0.10.0.
+//! That is damage outside batches. A lost batch stops only its log.
 //! A mirror's group that was restored in place is also left out, until its copies have caught up.
 
 use std::{

@@ -14,7 +14,7 @@ const MAX_CURSORS = 500;
 const warning = text => h('small', { class: 'warning' }, text);
 const workerName = name => h('bdi', { class: 'data' }, visible(name || 'unnamed'));
 const missed = records => records > 0 && warning(`${count(records)} trimmed unread`);
-const full = cursors => cursors.some(({ jobs }) => jobs?.full) && warning('full: hands out only retries');
+const full = cursors => cursors.some(({ jobs }) => jobs.full) && warning('full: hands out only retries');
 
 // ---- A queue ----
 
@@ -24,8 +24,7 @@ function workersView({ claims }) {
 }
 
 function cursorColumns(log, lags) {
-  // Nodes before 0.10.0 don't count jobs.
-  const state = name => ({ jobs }) => (jobs ? count(jobs[name]) : '–');
+  const state = name => ({ jobs }) => count(jobs[name]);
   const offsetLink = ({ name, offset }) => h('a', { href: logLink(log, '', { from: offset }), 'data-focus': `offset ${name}` }, `offset\u00a0${offset}`);
   return [
     ['Cursor', cursor => [h('span', null, cursor.name), h('small', null, `${cursor.mode}, `, offsetLink(cursor)), full([cursor])], 'consumer'],
@@ -71,7 +70,7 @@ const cursorsOf = group => group.partitions.flatMap(({ cursor }) => cursor ?? []
 /** The states that have jobs. Kafka's consumers don't report theirs. */
 function groupJobs(group) {
   const cursors = cursorsOf(group);
-  if (group.kind === 'kafka' || cursors.some(({ jobs }) => !jobs)) return '–';
+  if (group.kind === 'kafka') return '–';
   const states = {
     ready: total(group.partitions, ({ cursor, lag }) => (cursor ? cursor.jobs.ready : lag)),
     running: total(cursors, ({ jobs }) => jobs.running),

@@ -2,7 +2,6 @@
 // records, and stops at a limit. It can continue from there.
 
 import { getMeasured, logPath, PARALLEL_REQUESTS } from './gateway.js';
-import { isCompacted } from './names.js';
 
 /** One run ends at the first of these limits. */
 const RUN = { records: 100_000, characters: 64 << 20, requests: 1000 };
@@ -56,7 +55,7 @@ class BackwardReader {
     } catch (error) {
       // These errors are not the partition's.
       if (signal.aborted || !error.status || error.status === 401) throw error;
-      if (error.kind === 'TRIMMED' && error.startOffset > this.#from) this.#beginAt(error.startOffset);
+      if (error.kind === 'TRIMMED' && error.startOffset > this.#from) this.#from = error.startOffset;
       else this.#giveUp(error.kind === 'LOG_NOT_FOUND' ? 'its log has been deleted' : error.message);
     }
   }
@@ -95,15 +94,6 @@ class BackwardReader {
     spent.records += inPeriod.length;
     const placed = record => ({ ...record, partition: this.#partition, log: this.#log.name, compacted: record.offset < this.#log.start_offset });
     this.matches = inPeriod.filter(test).map(placed);
-  }
-
-  #beginAt(offset) {
-    const log = this.#log;
-    this.#from = offset;
-    const onlyCompacts = isCompacted(log) && !log.attributes?.['kafka.config.cleanup.policy']?.includes('delete');
-    if (offset >= log.start_offset && (onlyCompacts || log.table?.keys > log.records)) {
-      this.problem = 'its compacted records can be read only as rows, until all nodes run release 0.10.0';
-    }
   }
 
   #giveUp(problem) {

@@ -16,7 +16,7 @@ use crate::{
 pub struct ETag {
     pub incarnation: u64,
     pub offset: u64,
-    /// Only in a topic, whose partitions can have the same incarnation. Tags of 0.9.0 lack it.
+    /// Only in a topic, whose partitions can have the same incarnation.
     pub partition: Option<u32>,
 }
 

@@ -17,7 +17,7 @@ use crate::{
     problem::Problem,
 };
 
-/// The partition that the request names, or else the whole topic, also at nodes before 0.10.0.
+/// The partition that the request names, or else the whole topic.
 fn table(client: &Client, call: &Call) -> Result<Table, Problem> {
     let table = client.table(&call.log);
     Ok(match call.query("partition", number)? {

@@ -19,9 +19,6 @@ use tokio::time::sleep;
 use super::lease;
 use crate::call::Gateway;
 
-/// The highest format level that nodes of release 0.9.0 support.
-const LEVEL_OF_0_9: u32 = 14;
-
 const ASK_EVERY: Duration = Duration::from_secs(3);
 /// A listing gives up a group after half of it, which is longer than an election.
 const TIMEOUT: Duration = Duration::from_secs(4);
@@ -44,8 +41,6 @@ pub(crate) struct Findings {
     groups: BTreeMap<u32, Condition>,
     /// No group answers.
     is_down: bool,
-    /// A node runs a release before 0.9.0.
-    pub has_old_node: bool,
 }
 
 impl Findings {
@@ -64,7 +59,6 @@ impl Findings {
     }
 
     fn add(&mut self, statuses: &[StatusResponse]) {
-        self.has_old_node = statuses.iter().any(|status| status.supported_level < LEVEL_OF_0_9);
         let serving = statuses.iter().filter(|status| status.out_of_service.is_empty());
         for group in joined(serving) {
             let lags = |node: &u64| {
@@ -183,7 +177,7 @@ mod tests {
             ..GroupStatus::default()
         };
         let groups = (0..).zip(ages_ms).map(group).collect();
-        StatusResponse { node_id, groups, supported_level: LEVEL_OF_0_9, ..Default::default() }
+        StatusResponse { node_id, groups, ..Default::default() }
     }
 
     #[test]

@@ -178,7 +178,6 @@ impl Lease {
     }
 }
 
-/// The attribute also makes sure that the cluster has the format level that the gateway needs.
 pub(crate) async fn create_log(client: &Client) -> Result<(), Error> {
     let options = LogOptions { if_absent: true, ..LogOptions::default() };
     let purpose = ("purpose".to_owned(), "its cursors are the Kafka gateways".to_owned());

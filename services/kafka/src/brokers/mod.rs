@@ -115,17 +115,6 @@ impl Brokers {
         self.live.borrow()[0].id
     }
 
-    /// Whether a live gateway may be of version 0.8.0.
-    pub fn has_old_gateway(&self) -> bool {
-        self.others.lock().iter().any(|(_, options)| options.is_none())
-    }
-
-    /// Whether a live gateway may be of version 0.9.0 or earlier.
-    pub fn has_released_gateway(&self) -> bool {
-        let others = self.others.lock();
-        others.iter().any(|(_, options)| !options.as_ref().is_some_and(|it| it.lists_zones))
-    }
-
     /// Names the gateways that need other settings of a client than this one.
     fn compare_options(&self, service: &Service) {
         let own_id = self.own_id();

@@ -1,8 +1,7 @@
 //! What gateways tell each other about their options. Clients use all gateways alike, and stall
 //! without a message at one that expects something else.
 //!
-//! The cursor `options-ID` of the brokers' log has them as its state. Gateways of version 0.8.0
-//! ignore that cursor, and write none.
+//! The cursor `options-ID` of the brokers' log has them as its state.
 
 use std::sync::Arc;
 
@@ -20,12 +19,12 @@ pub(crate) struct Options {
     /// It serves metrics, so it can export the lag of consumer groups.
     #[serde(default)]
     pub metrics: bool,
-    /// Its Metadata lists each zone's gateway among a partition's replicas. That of 0.9.0 doesn't.
+    /// Always set. A gateway of 0.10.0 needs it from all others before it sends consumers to their zones, or names
+    /// a transaction in its cursors.
     #[serde(default)]
     pub lists_zones: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
-    /// Gateways and nodes of 0.9.0 skip this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub listeners: Vec<PublishedListener>,
 }
@@ -43,7 +42,7 @@ pub(crate) struct PublishedListener {
 /// The state of the cursor.
 #[derive(Serialize, Deserialize)]
 struct Stored {
-    /// The lease of the gateway that wrote this. A later holder of the id may be of an older release.
+    /// The lease of the gateway that wrote this. A later holder of the id may have other options.
     claim: u64,
     options: Options,
     /// The gateway was shut down on purpose. The nodes then leave it off the status page.
@@ -214,10 +213,6 @@ mod tests {
         };
         let stored = br#"{"claim":3,"options":{"tls":true,"require_token":false,"metrics":true,"lists_zones":true,"zone":"a"}}"#;
         assert_eq!(options.state(3), stored);
-        let released =
-            br#"{"claim":3,"options":{"tls":true,"require_token":false,"metrics":true}}"#;
-        let without_zones = Options { lists_zones: false, zone: None, ..options.clone() };
-        assert_eq!(read(3, released), Some(without_zones));
         assert_eq!([read(3, stored), read(4, stored), read(3, b"{")], [Some(options), None, None]);
     }
 }

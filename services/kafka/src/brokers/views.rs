@@ -5,8 +5,7 @@
 //! their leaders, because [`owner`] moves only the logs of a broker that is left out.
 //!
 //! A group or a transactional id has one coordinator for all listeners, which is chosen among all
-//! live gateways, as in releases without named listeners. If it lacks a client's listener, the
-//! client waits.
+//! live gateways. If it lacks a client's listener, the client waits.
 
 use std::sync::Arc;
 

@@ -16,8 +16,6 @@ pub(crate) struct Zones {
     pub live: Arc<Vec<Broker>>,
     /// No list is empty. A gateway without a zone is in none.
     by_zone: BTreeMap<String, Vec<Broker>>,
-    /// Every gateway lists each zone's gateway among a partition's replicas.
-    are_listed_by_all: bool,
 }
 
 impl Zones {
@@ -27,15 +25,12 @@ impl Zones {
         options_of: impl Fn(i32) -> Option<&'a Options>,
     ) -> Self {
         let mut by_zone: BTreeMap<String, Vec<Broker>> = BTreeMap::new();
-        let mut are_listed_by_all = true;
         for broker in live.iter() {
-            let options = options_of(broker.id);
-            are_listed_by_all &= options.is_some_and(|options| options.lists_zones);
-            if let Some(zone) = options.and_then(|options| options.zone.clone()) {
+            if let Some(zone) = options_of(broker.id).and_then(|options| options.zone.clone()) {
                 by_zone.entry(zone).or_default().push(broker.clone());
             }
         }
-        Self { live, by_zone, are_listed_by_all }
+        Self { live, by_zone }
     }
 
     pub(super) fn fingerprint(&self) -> u64 {
@@ -65,11 +60,11 @@ impl Zones {
     ///
     /// Only the leader redirects, so that gateways with different views don't pass a consumer
     /// around. Java's consumer follows only to a replica that its Metadata lists, and otherwise asks
-    /// the leader again at once. It may have that Metadata from any gateway.
+    /// the leader again at once.
     pub(super) fn redirection(&self, asked: i32, key: &str, rack: &str) -> Option<i32> {
         let replica = owner(self.by_zone.get(rack)?, key).id;
         let is_leader = owner(&self.live, key).id == asked;
-        (is_leader && replica != asked && self.are_listed_by_all).then_some(replica)
+        (is_leader && replica != asked).then_some(replica)
     }
 }
 
@@ -79,7 +74,7 @@ mod tests {
 
     fn in_zone(zone: Option<&str>) -> Options {
         let zone = zone.map(str::to_owned);
-        Options { lists_zones: true, zone, ..Options::default() }
+        Options { zone, ..Options::default() }
     }
 
     /// A gateway's id is its index.
@@ -109,14 +104,6 @@ mod tests {
                     assert_eq!(zones.redirection(asked, &log, rack), expected, "{log} {rack}");
                 }
             }
-        }
-    }
-
-    #[test]
-    fn nobody_redirects_while_a_gateway_may_list_only_the_leader() {
-        for released in [None, Some(Options { lists_zones: false, ..in_zone(None) })] {
-            let zones = zones(&[Some(in_zone(Some("a"))), Some(in_zone(Some("b"))), released]);
-            assert!(logs().all(|log| zones.redirection(0, &log, "b").is_none()));
         }
     }
 }

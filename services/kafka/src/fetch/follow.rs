@@ -8,7 +8,7 @@ use std::time::Duration;
 use kafka_protocol::ResponseError;
 use quorate_client::{OnTrimmed, TailEvent, Tailer};
 use tokio::{
-    sync::{Semaphore, SemaphorePermit},
+    sync::Semaphore,
     time::{Instant, sleep, timeout},
 };
 
@@ -25,10 +25,6 @@ use crate::refusal::Refusal;
 /// log without a tail is polled, which costs several times as much.
 const MAX_TAILS: usize = quorate_proto::MAX_SHARED_TAILS;
 
-/// Nodes of version 0.8.0 need a stream for each tail. The SDK spreads them over four connections, and nodes allow
-/// 1,000 streams on each.
-const MAX_STREAMS: usize = 2048;
-
 /// How often a log is checked while it has no tail.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -38,14 +34,11 @@ const TRIAL_BYTES: usize = 4 * MIB;
 /// It tries again if a consumer reaches the log's end within such a period.
 const RETRY_RECORDS_AFTER: Duration = Duration::from_secs(3);
 
-pub(super) struct Tails {
-    all: Semaphore,
-    streams: Semaphore,
-}
+pub(super) struct Tails(Semaphore);
 
 impl Default for Tails {
     fn default() -> Self {
-        Self { all: Semaphore::new(MAX_TAILS), streams: Semaphore::new(MAX_STREAMS) }
+        Self(Semaphore::new(MAX_TAILS))
     }
 }
 
@@ -53,10 +46,8 @@ impl Default for Tails {
 /// the cluster themselves when the watch has ended or is not trusted.
 pub(super) async fn follow(log: &Log, watch: &Watch, tails: &Tails) {
     while watch.is_wanted() {
-        if let Ok(_permit) = tails.all.try_acquire()
-            && let Ok(stream) = tails.streams.try_acquire()
-        {
-            match Box::pin(tail(log, watch, stream)).await {
+        if let Ok(_permit) = tails.0.try_acquire() {
+            match Box::pin(tail(log, watch)).await {
                 Ok(()) => return,
                 Err(_) => watch.distrust(),
             }
@@ -70,8 +61,7 @@ pub(super) async fn follow(log: &Log, watch: &Watch, tails: &Tails) {
     }
 }
 
-async fn tail(log: &Log, watch: &Watch, stream: SemaphorePermit<'_>) -> Result<(), Refusal> {
-    let mut stream = Some(stream);
+async fn tail(log: &Log, watch: &Watch) -> Result<(), Refusal> {
     let mut with_records = true;
     while watch.is_wanted() {
         let tail = log
@@ -84,9 +74,6 @@ async fn tail(log: &Log, watch: &Watch, stream: SemaphorePermit<'_>) -> Result<(
             false => tail.offsets_only(),
         };
         let mut tailer = tail.keep_kafka_batches().open().await?;
-        if tailer.is_shared() {
-            drop(stream.take());
-        }
         match with_records {
             true => receive_records(&mut tailer, log, watch).await?,
             false => receive_offsets(&mut tailer, watch).await?,

@@ -67,10 +67,9 @@ impl Log {
         }
     }
 
-    /// The offset at which a consumer begins. The cache of topics may lag behind a change of the
-    /// policy, so it decides only for nodes of version 0.8.0, whose tables never lose rows.
+    /// The offset at which a consumer begins.
     pub fn earliest(&self, bounds: Bounds) -> u64 {
-        bounds.rows_from.unwrap_or(if self.partition.table { 0 } else { bounds.start })
+        bounds.rows_from.unwrap_or(bounds.start)
     }
 
     /// Whether the log may have records past the end that a read reports.

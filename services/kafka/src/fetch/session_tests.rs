@@ -23,6 +23,7 @@ use super::{
 };
 use crate::{
     call::Caller,
+    security::Rights,
     topics::{Epochs, Partition},
 };
 
@@ -121,7 +122,7 @@ impl Watched {
             client,
             principal: String::new(),
             administrator: true,
-            rights: Default::default(),
+            rights: Rights::new(None),
         };
         let partition = Partition {
             topic_id: uuid::Uuid::nil(),

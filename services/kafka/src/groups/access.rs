@@ -11,8 +11,7 @@
 //! comes back, unless it has committed, which makes it the owner.
 //!
 //! A principal with a rule that names the group *reserves* it by joining. A reserved group keeps its owner, and admits
-//! only that and principals with a rule for it. One that a gateway up to 0.9.0 has reserved refuses only strangers.
-//! Gateways of 0.8.0 reserve every group.
+//! only that and principals with a rule for it. One that was reserved before 0.10.0 refuses only strangers.
 //!
 //! Two things override all of that. A principal that may only view changes no group. And while a rule with the action
 //! `own` names a group, only principals with such a rule may use it.
@@ -54,9 +53,8 @@ fn rule_names(group: &str) -> [String; 2] {
 }
 
 impl User<'_> {
-    /// Without the caller's rules, this leaves the decision to the cluster.
     pub fn may_read(self, topic: &str) -> bool {
-        self.administrator || !self.rights.are_known() || self.rights.allow(Action::Read, topic)
+        self.administrator || self.rights.allow(Action::Read, topic)
     }
 
     /// `group` is `None` if it doesn't exist.
@@ -96,8 +94,7 @@ impl User<'_> {
 
     /// Whether the group admits strangers at the moment.
     pub fn is_open(self, group: &Group) -> bool {
-        let is_unreserved =
-            group.owner.is_none() || (!group.is_reserved && self.rights.are_known());
+        let is_unreserved = group.owner.is_none() || !group.is_reserved;
         is_unreserved && group.is_empty()
     }
 
@@ -150,10 +147,9 @@ impl User<'_> {
             self.take(group, true);
             group.needs_rule = true;
             group.is_claimed = claims;
-        } else if group.owner.is_none() && !is_guest && (topics.is_none() || self.is_on_old_nodes())
-        {
+        } else if group.owner.is_none() && !is_guest && topics.is_none() {
             // Members that are no consumers never commit.
-            self.take(group, self.is_on_old_nodes());
+            self.take(group, false);
         }
         Ok(joined)
     }
@@ -194,18 +190,13 @@ impl User<'_> {
         }
     }
 
-    /// Nodes of 0.8.0 don't report rules, so only ownership can protect a group.
-    fn is_on_old_nodes(self) -> bool {
-        !self.rights.are_known()
-    }
-
     fn owns(self, group: &Group) -> bool {
         group.owner.as_deref() == Some(self.principal)
     }
 
     /// Whether it may see a group of this name, whatever the group's topics are.
     pub fn may_see_name(self, name: &str) -> bool {
-        self.administrator || !self.rights.are_known() || self.has_rule(Action::View, name)
+        self.administrator || self.has_rule(Action::View, name)
     }
 
     /// `own` includes the other actions on a group.
@@ -235,7 +226,7 @@ impl User<'_> {
 
 impl Group {
     fn has_member_of(&self, principal: &str) -> bool {
-        // Members that joined through a gateway of 0.8.0 have no principal.
+        // An anonymous member has no principal, and neither has one that 0.8.0 has stored.
         !principal.is_empty()
             && (self.members.values().any(|member| member.profile.principal == principal)
                 || self.consumers.has_member_of(principal))

@@ -51,7 +51,7 @@ impl Payers {
         Self { creator: creator.into(), by_part: BTreeMap::new() }
     }
 
-    /// Gateways up to 0.9.0 store no payer, so a principal that has used the group pays.
+    /// A group that was stored before 0.10.0 has no payer, so a principal that has used it pays.
     pub fn restore(stored: &StoredGroup, member: Option<&str>) -> Self {
         let candidates =
             [Some(&*stored.payer), stored.owner.as_deref(), stored.committer.as_deref(), member];

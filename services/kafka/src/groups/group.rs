@@ -130,7 +130,7 @@ pub struct Group {
     pub has_guests: bool,
     /// A principal that has committed recently, and so can delete the offsets when they expire.
     pub committer: Option<String>,
-    /// When it last changed or committed, since the Unix epoch. Gateways up to 0.9.0 expire the group by it.
+    /// When it last changed or committed, since the Unix epoch.
     pub used_ms: u64,
     pub idleness: Idleness,
     /// The topics in which it may have offsets, each with its number of partitions.

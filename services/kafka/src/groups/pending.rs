@@ -71,7 +71,7 @@ impl Listed {
         Self { member: member.to_owned(), stamp, indexes }
     }
 
-    /// The indexes aren't stored, because a gateway of 0.9.0 would accept offsets without updating them.
+    /// The indexes aren't stored, so any of them may have offsets.
     pub fn restore(member: String) -> Self {
         Self { member, stamp: 0, indexes: Indexes::ALL }
     }

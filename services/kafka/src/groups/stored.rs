@@ -43,7 +43,7 @@ pub struct StoredGroup {
     pub epochs: BTreeMap<String, TopicEpochs>,
     #[prost(bool, tag = "11")]
     pub uses_consumer_protocol: bool,
-    /// The group is not reserved for its owner. Gateways of 0.8.0 never set this.
+    /// The group is not reserved for its owner. No group of 0.8.0 has this.
     #[prost(bool, tag = "12")]
     pub is_owner_provisional: bool,
     #[prost(bool, tag = "13")]
@@ -53,10 +53,10 @@ pub struct StoredGroup {
     /// The member that has last sent offsets, by transactional id.
     #[prost(btree_map = "string, string", tag = "20")]
     pub transactions: BTreeMap<String, String>,
-    /// How long coordinators have seen it unused, at least. A gateway of 0.9.0 drops this when it stores the group.
+    /// How long coordinators have seen it unused, at least.
     #[prost(uint64, tag = "21")]
     pub idle_ms: u64,
-    /// The tenant that has created it. A gateway of 0.9.0 drops this and the following fields too.
+    /// The tenant that has created it. A group of 0.9.0 lacks this and the following fields.
     #[prost(string, tag = "22")]
     pub payer: String,
     #[prost(message, repeated, tag = "23")]

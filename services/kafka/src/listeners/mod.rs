@@ -1,7 +1,7 @@
 //! The ports on which Kafka's clients connect. Each has its own advertised address and security.
 //!
-//! Every gateway has the default listener of `--kafka`. Its address identifies the broker, and is
-//! the only one that gateways before 0.10.0 know. `--kafka-listener` adds named ones.
+//! Every gateway has the default listener of `--kafka`. Its address identifies the broker.
+//! `--kafka-listener` adds named ones.
 //!
 //! | module | holds |
 //! |---|---|

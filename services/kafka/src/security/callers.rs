@@ -250,8 +250,7 @@ impl Callers {
         let now = Instant::now();
         let expires = who.expires_in_ms.and_then(|ms| now.checked_add(Duration::from_millis(ms)));
         let tenant = self.tenants.of(&who);
-        let rights = Rights::default();
-        rights.update(who.rules);
+        let rights = Rights::new(who.rules);
         let caller = Caller {
             id: self.next_id.fetch_add(1, Ordering::Relaxed),
             client,

@@ -95,8 +95,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_new_pattern_counts_once_the_rules_of_the_caller_were_read_again() {
         let exclusive = Exclusive::default();
-        let shop = Rights::default();
-        let other = Rights::default();
+        let shop = Rights::new(None);
+        let other = Rights::new(None);
         report(&shop, &[]);
         report(&other, &[]);
         advance(REFRESH_EVERY).await;
@@ -114,7 +114,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_removed_rule_counts_against_its_owner_only_if_the_pattern_stays() {
         let exclusive = Exclusive::new(vec![PATTERN.to_owned()]);
-        let shop = Rights::default();
+        let shop = Rights::new(None);
         report(&shop, &[PATTERN]);
         report(&shop, &[]);
         advance(REFRESH_EVERY).await;

@@ -74,7 +74,7 @@ pub(crate) async fn authenticate(
         let request = Request::check(frame.bytes.clone())?;
         match request.key {
             ApiKey::ApiVersions => {
-                let answer = wire::api_versions(&request, shared.gateway.may_produce_by_id())?;
+                let answer = wire::api_versions(&request)?;
                 write(output, &answer).await?;
             }
             ApiKey::SaslHandshake => {

@@ -42,45 +42,38 @@ struct Known {
 /// A listing silently leaves out the logs that its caller may not view.
 pub(crate) async fn may_view_all(client: &Client) -> Result<bool, Error> {
     let who = client.who_am_i().await?;
-    let rights = Rights::default();
-    rights.update(who.rules);
-    Ok(who.administrator || !rights.are_known() || rights.allow_for_all(Action::View))
+    Ok(who.administrator || Rights::new(who.rules).allow_for_all(Action::View))
 }
 
-/// The rules that the cluster last reported. Nodes of 0.8.0 report none.
-#[derive(Debug, Default)]
-pub(crate) struct Rights(RwLock<Option<Known>>);
+/// The rules that the cluster last reported.
+#[derive(Debug)]
+pub(crate) struct Rights(RwLock<Known>);
 
 impl Rights {
-    /// Keeps the known rules if a node of 0.8.0 has answered.
+    pub fn new(reported: Option<CallerRules>) -> Self {
+        let rules = reported.unwrap_or_default().rules;
+        Self(RwLock::new(Known { rules, read_at: Instant::now(), lost: Vec::new() }))
+    }
+
     pub fn update(&self, reported: Option<CallerRules>) {
-        let Some(CallerRules { rules, .. }) = reported else { return };
+        let rules = reported.unwrap_or_default().rules;
         let now = Instant::now();
         let mut known = self.0.write();
-        let mut lost = Vec::new();
-        if let Some(earlier) = known.take() {
-            lost = earlier.lost;
-            lost.retain(|(_, at)| now < *at + LOST_RULES_KEPT);
-            let is_lost =
-                |rule: &AccessRule| Action::Own.is_allowed_by(rule) && !rules.contains(rule);
-            lost.extend(earlier.rules.into_iter().filter(is_lost).map(|rule| (rule.logs, now)));
-        }
-        *known = Some(Known { rules, read_at: now, lost });
+        let mut lost = std::mem::take(&mut known.lost);
+        lost.retain(|(_, at)| now < *at + LOST_RULES_KEPT);
+        let is_lost = |rule: &&AccessRule| Action::Own.is_allowed_by(rule) && !rules.contains(rule);
+        lost.extend(known.rules.iter().filter(is_lost).map(|rule| (rule.logs.clone(), now)));
+        *known = Known { rules, read_at: now, lost };
     }
 
     pub(super) fn were_read_before(&self, time: Instant) -> bool {
-        self.0.read().as_ref().is_some_and(|known| known.read_at < time)
+        self.0.read().read_at < time
     }
 
     /// Whether the caller has just lost a rule with `own` for this pattern.
     pub(super) fn have_just_lost(&self, pattern: &str) -> bool {
         let known = self.0.read();
-        let mut lost = known.iter().flat_map(|known| &known.lost);
-        lost.any(|(lost, at)| lost == pattern && at.elapsed() < LOST_RULES_KEPT)
-    }
-
-    pub fn are_known(&self) -> bool {
-        self.0.read().is_some()
+        known.lost.iter().any(|(lost, at)| lost == pattern && at.elapsed() < LOST_RULES_KEPT)
     }
 
     pub fn allow(&self, action: Action, log: &str) -> bool {
@@ -90,8 +83,7 @@ impl Rights {
     /// Whether the gateway may store a group or a transactional id for the caller. `view` changes nothing.
     pub fn may_store(&self) -> bool {
         let changes = [Action::Read, Action::Append, Action::Own];
-        !self.are_known()
-            || self.any(|rule| changes.iter().any(|action| action.is_allowed_by(rule)))
+        self.any(|rule| changes.iter().any(|action| action.is_allowed_by(rule)))
     }
 
     /// Whether a rule allows the action on every log.
@@ -107,6 +99,6 @@ impl Rights {
     }
 
     fn any(&self, test: impl Fn(&AccessRule) -> bool) -> bool {
-        self.0.read().iter().flat_map(|known| &known.rules).any(test)
+        self.0.read().rules.iter().any(test)
     }
 }

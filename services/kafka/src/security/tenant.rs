@@ -71,7 +71,6 @@ impl Tenant {
         usize::try_from((stored_bytes / SHARDS).max(MIN_SHARD_BYTES)).ok()
     }
 
-    /// Keeps the known quotas if a node of 0.9.0 has answered.
     pub fn update(&self, reported: Option<&CallerQuotas>) {
         let Some(quotas) = reported else { return };
         let by_appends = quotas.appends_per_s.map(|rate| rate.saturating_mul(BYTES_PER_APPEND));

@@ -1,7 +1,7 @@
 //! Carries a change of the defaults to the topics that follow them.
 //!
 //! The request that changes a default does this before it answers. Every gateway also looks for topics that are
-//! behind, so the change finishes if that request fails, or if a gateway of 0.9.0 or at another site has made it.
+//! behind, so the change finishes if that request fails, or if a gateway at another site has made it.
 
 use std::{convert::Infallible, time::Duration};
 

@@ -7,7 +7,7 @@ use quorate_client::topic::{Change, Topic};
 
 use crate::call::Call;
 
-/// The least time between two attempts for a topic. They achieve nothing until all nodes are upgraded.
+/// The least time between two attempts for a topic.
 const RETRY_AFTER: Duration = Duration::from_secs(15);
 
 /// The topics with a current or recent attempt.

@@ -197,8 +197,7 @@ async fn publish_all(
 ) -> Result<Ends, Obstacle> {
     let tenant = if row.payer.is_empty() { &row.principal } else { &row.payer };
     let memory = gateway.transactions.commits.memory.account(tenant.as_str());
-    let id = if gateway.brokers.has_released_gateway() { "" } else { entry.id.as_str() };
-    let ends = publish::records(entry, row, &client, &memory, id).await?;
+    let ends = publish::records(entry, row, &client, &memory).await?;
     let mut offsets = Vec::new();
     for (group, pending) in &row.groups {
         offsets.extend(pending.offsets.iter().map(|(log, offset)| (group, log, offset)));
@@ -259,6 +258,6 @@ async fn commit_offset(
     }
     Err(Obstacle::Blocked(format!(
         "{log}: the cursor {cursor} has an epoch that no coordinator of this cluster gave it. The commit \
-         replaces it once all nodes run version 0.10.0, if the gateway has the permission `delegate`"
+         replaces it if the gateway has the permission `delegate`"
     )))
 }

@@ -167,8 +167,7 @@ async fn delete_unused(
     }
     if let Some(error) = refusal {
         gateway.report(&format!(
-            "some cursors of finished commits stay: {}. From format level 15 on, the permission \
-             delegate is enough to delete them",
+            "some cursors of finished commits stay: {}. The permission delegate is enough to delete them",
             error.message()
         ));
     }

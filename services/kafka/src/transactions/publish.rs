@@ -71,13 +71,13 @@ struct Lane {
 /// The partitions that this attempt can still append to, by the producer of their staged batches.
 type Lanes = HashMap<ProducerId, Lane>;
 
-/// One attempt. A partition that refuses doesn't stop the others. The cursors get `id`, so that a restore can name it.
+/// One attempt. A partition that refuses doesn't stop the others. The cursors get the transactional id, so that
+/// a restore can name it.
 pub async fn records(
     entry: &Entry,
     row: &Row,
     client: &Client,
     memory: &Account,
-    id: &str,
 ) -> Result<Ends, Obstacle> {
     let Some(staging) = row.staging.filter(|_| !row.targets.is_empty()) else {
         return Ok(Ends::new());
@@ -147,7 +147,7 @@ pub async fn records(
         }
         if piece_bytes >= PIECE_BYTES || read_to >= row.staged_to {
             piece_bytes = 0;
-            let appended = append_piece(client, &mut lanes, id).await;
+            let appended = append_piece(client, &mut lanes, &entry.id).await;
             blocked = blocked.and(appended);
         }
     }

@@ -1,7 +1,7 @@
 //! As whom the gateway publishes a commit.
 //!
-//! From format level 15 on, nodes let a principal with `delegate` publish past every permission, quota and limit. Until
-//! then, the gateway acts for the transaction's principal, and those can make a commit wait.
+//! Nodes let a principal with `delegate` publish past every permission, quota and limit. Looking up a log's successor or
+//! a cursor's epoch is no such step. If the gateway lacks a permission for that, it acts for the transaction's principal.
 
 use std::{collections::HashMap, time::Duration};
 

@@ -1,7 +1,8 @@
 //! Whether all gateways serve transactions.
 //!
-//! A gateway of an earlier release would hand out a group's partitions without waiting for its transactions. So each
-//! gateway that serves them keeps a row in table 0, and no producer starts while a live gateway has none.
+//! A gateway without `--kafka-transactions` would hand out a group's partitions without waiting for its
+//! transactions. So each gateway that serves them keeps a row in table 0, and no producer starts while a live gateway
+//! has none.
 
 use std::{collections::HashMap, convert::Infallible, future::pending, time::Duration};
 
@@ -80,8 +81,7 @@ async fn check_registered(gateway: &Gateway, broker: &Broker) -> Result<(), Refu
     }
     let Broker { id, host, port } = broker;
     let message = format!(
-        "broker {id} at {host}:{port} doesn't serve transactions yet; every gateway needs version 0.9.0 and \
-         --kafka-transactions"
+        "broker {id} at {host}:{port} doesn't serve transactions yet; every gateway needs --kafka-transactions"
     );
     Err(Refusal::new(ResponseError::CoordinatorNotAvailable, message))
 }
@@ -123,6 +123,5 @@ async fn register(gateway: &Gateway, table: &Table, is_prepared: bool) -> Result
     let Some(own) = live.iter().find(|broker| broker.id == gateway.brokers.own_id()) else {
         return Ok(false);
     };
-    // A time to live needs the same format level as deleting a transaction's cursors.
     table.rows().put_with_ttl(names::gateway_key(own), Bytes::new(), LIFETIME).await.map(|_| true)
 }

@@ -16,7 +16,7 @@ const REMEMBERED_MS: i64 = REMEMBERED_HOURS * 3_600_000;
 /// The sequence after a commit's last batch, by the tag of its partition. Any partition may be missing.
 pub type Ends = BTreeMap<i64, i32>;
 
-/// The default knows nothing. That is what remains when a gateway of 0.9.0 writes the row.
+/// The default knows nothing. A row of 0.9.0 has it.
 #[derive(Clone, PartialEq, Message)]
 pub struct Sequences {
     /// By tag: a sequence, or [`UNKNOWN`].

@@ -41,10 +41,6 @@ pub fn unavailable(error: Error) -> Refusal {
         ErrorKind::NotAllowed => {
             Refusal::new(code, format!("{message}; for transactions, {}", start::permissions()))
         }
-        ErrorKind::Unsupported => Refusal::new(
-            code,
-            format!("transactions need version 0.9.0 on all nodes, and format level 14: {message}"),
-        ),
         _ => Refusal::new(ResponseError::CoordinatorNotAvailable, message),
     }
 }
@@ -134,7 +130,7 @@ impl Table {
         names::staging_log(self.index, nonce)
     }
 
-    /// The log counts in the quotas of `owner`, from format level 15 on. Empty: in the gateway's own.
+    /// The log counts in the quotas of `owner`. Empty: in the gateway's own.
     pub async fn create_staging(&self, owner: &str) -> Result<StagingEnd, Refusal> {
         let retention = Retention {
             max_bytes: Some(MAX_STAGED_BYTES),

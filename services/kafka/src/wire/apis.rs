@@ -24,8 +24,6 @@ pub(super) struct Api {
     pub fields: &'static [Field],
 }
 
-const LAST_PRODUCE_BY_NAME: i16 = 12;
-
 /// From this version on, OffsetCommit and OffsetFetch have the ids of topics.
 pub(crate) const OFFSETS_BY_ID_SINCE: i16 = 10;
 
@@ -167,17 +165,12 @@ pub(super) fn find(key: i16) -> Option<&'static Api> {
 }
 
 /// Answers ApiVersions. A client that asks in a newer version gets the list with an error, in version 0.
-/// Unless `produce_by_id`, the version of Produce without names is served but not offered.
-pub(crate) fn api_versions(request: &Request, produce_by_id: bool) -> Result<bytes::Bytes, Closed> {
+pub(crate) fn api_versions(request: &Request) -> Result<bytes::Bytes, Closed> {
     let offered = APIS.iter().map(|api| {
         // Like Kafka: older librdkafka compresses only if Produce 0 is offered.
-        let (oldest, newest) = match api.key {
-            ApiKey::Produce if produce_by_id => (0, *api.served.end()),
-            ApiKey::Produce => (0, LAST_PRODUCE_BY_NAME),
-            _ => (*api.served.start(), *api.served.end()),
-        };
+        let oldest = if api.key == ApiKey::Produce { 0 } else { *api.served.start() };
         let version = ApiVersion::default().with_api_key(api.key as i16);
-        version.with_min_version(oldest).with_max_version(newest)
+        version.with_min_version(oldest).with_max_version(*api.served.end())
     });
     let answer = ApiVersionsResponse::default().with_api_keys(offered.collect());
     if find(request.key as i16).is_some_and(|api| api.served.contains(&request.version)) {

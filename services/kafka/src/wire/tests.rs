@@ -208,7 +208,7 @@ fn arrays_must_have_their_elements_and_not_too_many() {
 #[test]
 fn a_newer_api_versions_request_gets_error_35_in_version_0() {
     let request = Request::check(Bytes::from_static(&[0, 18, 0, 99, 0, 0, 0, 7, 0xff])).unwrap();
-    let mut answer = api_versions(&request, true).unwrap().slice(4..);
+    let mut answer = api_versions(&request).unwrap().slice(4..);
     assert_eq!(ResponseHeader::decode(&mut answer, 0).unwrap().correlation_id, 7);
     let decoded = ApiVersionsResponse::decode(&mut answer, 0).unwrap();
     assert_eq!((decoded.error_code, decoded.api_keys.len(), answer.len()), (35, APIS.len(), 0));

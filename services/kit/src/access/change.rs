@@ -10,7 +10,7 @@ use quorate_client::{
     GetAccessResponse, Principal,
 };
 
-use crate::{exit::Failure, options::Global, output::Output, sdk};
+use crate::{exit::Failure, options::Global, sdk};
 
 /// Between two tries, while there is no leader or somebody else changes the table.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -21,7 +21,6 @@ const FIRST_TABLE: Duration = Duration::from_secs(3);
 /// The table of principals of a cluster.
 pub struct Access {
     pub(super) client: Client,
-    output: Output,
 }
 
 /// What becomes of a principal.
@@ -101,14 +100,14 @@ impl Access {
     ///
     /// # Errors
     /// They are invalid.
-    pub fn new(global: &Global, output: Output) -> Result<Self, Failure> {
-        Ok(Self { client: sdk::client(global)?, output })
+    pub fn new(global: &Global) -> Result<Self, Failure> {
+        Ok(Self { client: sdk::client(global)? })
     }
 
     /// For the cluster of this client.
     #[must_use]
-    pub fn of(client: &Client, output: Output) -> Self {
-        Self { client: client.clone(), output }
+    pub fn of(client: &Client) -> Self {
+        Self { client: client.clone() }
     }
 
     fn nodes(&self) -> Nodes<'_> {
@@ -193,25 +192,7 @@ impl Access {
                     request.expected_revision = Some(table.revision);
                     // Otherwise the first change would lock everybody out, also the caller.
                     request.enforced.get_or_insert(table.enforced);
-                    let allow_partial = request.allow_partial;
-                    let revokes_certificates = !request.revoke_certificates.is_empty();
                     match admin.change_access(request).await {
-                        Ok(done) if revokes_certificates && !done.certificates_revoked => {
-                            let what = "no certificate was revoked: that needs format level 14, \
-                                        and the leader runs a release before 0.9.0";
-                            return Err(Failure::refused(what).advise(
-                                "upgrade all nodes; if one has upgrade.hold, run quorate upgrade finish",
-                            ));
-                        }
-                        // A node before 0.9.0 reports a missing group like this.
-                        Err(error) if allow_partial && error.effect() == Effect::Applied => {
-                            self.output.note(&format!("! {}", error.message()));
-                            let revision = table.revision + 1;
-                            return Ok((
-                                ChangeAccessResponse { revision, ..Default::default() },
-                                result,
-                            ));
-                        }
                         Ok(done) => return Ok((done, result)),
                         Err(error) => error,
                     }

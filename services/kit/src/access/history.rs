@@ -167,7 +167,7 @@ impl Access {
     pub async fn snapshot(&self) -> Result<Snapshot, Failure> {
         let cluster_id = units::hex(&self.client.who_am_i().await?.cluster_id);
         for _ in 0..ATTEMPTS {
-            // A node before 0.10.0 may show an old table, but not after a linearizable read of group 0.
+            // The history fits the table only if that has not changed while the history was read.
             let read = self.ask(async |admin| {
                 let before = admin.access(None).await?.revision;
                 let history = History::read(&self.client.pinned_to(admin.endpoint())).await?;

@@ -306,13 +306,7 @@ impl Case<'_> {
             let issued_ms = self.source.history.tokens.get(&id).map(|issued| issued.time_ms);
             let login = theirs.login_of(&token);
             let login = login.map(|login| LoginText::of(login, &self.target.table.issuers));
-            if let Some(login) = login.as_ref().filter(|_| !self.target.table.allows_logins) {
-                self.withhold(
-                    plan,
-                    &format!("its login {login} needs format level 15 here"),
-                    false,
-                );
-            } else if self.target.history.tokens.contains_key(&id) {
+            if self.target.history.tokens.contains_key(&id) {
                 let why = match login {
                     // Unlike a token, a login may be given again.
                     Some(login) => format!(
@@ -333,13 +327,10 @@ impl Case<'_> {
             }
         }
         let mut new = Principal { tokens, ..theirs.clone() };
-        if !self.target.table.allows_logins {
-            new.logins.clear();
-        }
         let own_logins = self.ours.map(|ours| ours.logins.as_slice()).unwrap_or_default();
         new.logins.retain(|login| !own_logins.contains(login));
         new.drop_revoked_logins();
-        // A command line before 0.10.0 copies a login as a mere hash.
+        // A copy that was made before 0.10.0 has a login as a mere hash.
         let has_new_labels = !new.logins.is_empty();
         new.logins.extend_from_slice(own_logins);
         new.drop_revoked_logins();

@@ -173,7 +173,7 @@ fn a_principal_that_only_has_revoked_certificates_left_counts_as_removed() {
 
 #[test]
 fn a_copy_carries_the_sponsors_that_the_target_can_have() {
-    let [mut eu, mut us] = clusters();
+    let [mut eu, us] = clusters();
     let chain = [("app", Some("lead")), ("lead", Some("team")), ("team", None)];
     eu.table.principals.extend(chain.map(|(name, sponsor)| Principal {
         name: name.to_owned(),
@@ -186,8 +186,6 @@ fn a_copy_carries_the_sponsors_that_the_target_can_have() {
         let new = plan.changes.into_iter().filter_map(|step| step.new);
         new.map(|new| format!("{}>{}", new.name, new.sponsor.unwrap_or_default())).collect()
     };
-    assert_eq!(copied(&us, &[]), ["app>", "lead>", "team>"]);
-    us.table.allows_sponsors = true;
     assert_eq!(copied(&us, &[]), ["team>", "lead>team", "app>lead"]);
     assert_eq!(copied(&us, &["lead"]), ["team>", "app>team"]);
     assert_eq!(copied(&us, &["lead", "team"]), ["app>"]);
@@ -203,8 +201,6 @@ fn logins_are_copied_with_their_labels_and_stay_revoked() {
     };
     let [mut eu, mut us] = clusters();
     eu.set(with_login());
-    assert_eq!(us.copy(&eu), (app("read", &[1]), 1), "its format level is too low");
-    us.table.allows_logins = true;
     assert_eq!(us.copy(&eu), (with_login(), 0));
     us.table.principals[0].logins.clear();
     assert_eq!(us.copy(&eu), (with_login(), 0), "an earlier release has dropped the label");

@@ -80,17 +80,12 @@ impl Links {
 
 impl Elsewhere {
     /// Makes the `withdrawal` at the other sites in `global`. `command` would make it by hand, and names no cluster.
-    pub async fn withdraw(
-        global: &Global,
-        output: Output,
-        withdrawal: &Withdrawal,
-        command: &str,
-    ) -> Self {
+    pub async fn withdraw(global: &Global, withdrawal: &Withdrawal, command: &str) -> Self {
         let mut links = Links::default();
         let mut this = Self::default();
         for file in &global.other_sites.profiles {
             let withdrawn = async {
-                let site = Access::new(&global.open_site(file)?, output)?;
+                let site = Access::new(&global.open_site(file)?)?;
                 links.learn(&site).await?;
                 site.withdraw(withdrawal).await
             };
@@ -103,7 +98,7 @@ impl Elsewhere {
         if this.has(Outcome::Unconfirmed) {
             return this;
         }
-        let own = async { links.learn(&Access::new(global, output)?).await };
+        let own = async { links.learn(&Access::new(global)?).await };
         let messages = match own.await {
             Ok(()) => {
                 let message = |link| {

@@ -27,9 +27,8 @@ pub(super) fn possible(
             None => present.remove(&step.principal),
         };
     }
-    let is_possible = |name: &&String| target.table.allows_sponsors && present.contains(*name);
     let principals = theirs.values().map(|principal| {
-        let sponsor = chain(&theirs, principal).find(is_possible).cloned();
+        let sponsor = chain(&theirs, principal).find(|name| present.contains(*name)).cloned();
         Principal { sponsor, ..(*principal).clone() }
     });
     Some(principals.collect())

@@ -142,7 +142,6 @@ fn advice_when_full(reason: Option<&ErrorReason>) -> String {
              (or --max-records)",
             shell::operand(log)
         ),
-        // Releases before 0.10.0 give no reason.
         _ => raise("LOG"),
     }
 }

@@ -212,7 +212,7 @@ pub(super) struct DeleteArgs {
     /// Keep the copies as ordinary, writable logs with new incarnations
     #[arg(long, conflicts_with_all = ["delete_copies", "discard_lost"])]
     pub keep_copies: bool,
-    /// Keep them even if records or rows would expire at once, as they can below format level 15
+    /// Has no effect: the copies keep their ages
     #[arg(long, requires = "keep_copies")]
     pub skip_checks: bool,
     /// Delete the copies, after checking that the source has their records
@@ -239,7 +239,7 @@ pub(super) struct PromoteArgs {
     /// Accept the loss of all records that were not copied
     #[arg(long)]
     pub force: bool,
-    /// Continue even if records or rows would expire at once, as they can below format level 15
+    /// Has no effect: the copies keep their ages
     #[arg(long, requires = "force")]
     pub skip_checks: bool,
 }

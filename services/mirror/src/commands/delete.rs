@@ -24,12 +24,6 @@ pub async fn run(args: &DeleteArgs, global: &Global, output: Output) -> Result<(
         Some(from) => Some(Sites::open(name, from, global).await?),
         None => None,
     };
-    if args.keep_copies && !args.skip_checks {
-        super::checks::time::refuse_expiry(&sdk::client(global)?, name).await?;
-        if let Some(sites) = &sites {
-            super::checks::time::refuse_expiry(&sites.mirror.other, name).await?;
-        }
-    }
     let result = match &sites {
         Some(sites) => sites.mirror.delete(copies).await,
         None => crate::delete(&sdk::client(global)?, name, copies).await,

@@ -62,7 +62,7 @@ pub fn run<'a>(
         let name = &args.name;
         let began = Instant::now();
         let Outcome { report, age_ms, .. } = loop {
-            let outcome = check(args, global, output).await?;
+            let outcome = check(args, global).await?;
             let age = Duration::from_millis(outcome.age_ms.unwrap_or(0));
             if !outcome.awaits_runner || age.max(began.elapsed()) >= RUNNER_RESTART {
                 break outcome;
@@ -78,7 +78,7 @@ pub fn run<'a>(
     })
 }
 
-async fn check(args: &LinkDrillArgs, global: &Global, output: Output) -> Result<Outcome, Failure> {
+async fn check(args: &LinkDrillArgs, global: &Global) -> Result<Outcome, Failure> {
     let name = &args.name;
     let purpose = Purpose::Drill { max_age: args.max_age };
     let Some(from) = &args.from else {
@@ -87,12 +87,12 @@ async fn check(args: &LinkDrillArgs, global: &Global, output: Output) -> Result<
             return Err(Failure::refused(format!("this site is the source of link {name:?}"))
                 .advise("name the mirror's profile with --from"));
         }
-        return Ok(checks::of_mirror(&site, None, purpose, output).await?);
+        return Ok(checks::of_mirror(&site, None, purpose).await?);
     };
     let sites = Sites::open(name, from, global).await?;
     let checked = async {
         let (here, other) = sites.mirror.sites(true).await?;
-        checks::of_both(&sites, [&here, &other], purpose, global, output).await
+        checks::of_both(&sites, [&here, &other], purpose, global).await
     };
     let mut report = Report::default();
     report.begin("health");
@@ -106,7 +106,7 @@ async fn check(args: &LinkDrillArgs, global: &Global, output: Output) -> Result<
             let cause = sites.diagnose(error).await.what;
             let finding = report.fail(format!("a site is unavailable: {cause}"));
             finding.fix("quorate status").fix(sites.other_target.qualify("quorate status"));
-            return Ok(Box::pin(during_outage(&sites, name, report, purpose, output)).await);
+            return Ok(Box::pin(during_outage(&sites, name, report, purpose)).await);
         }
         other => return other.map_err(|error| sites.failure(error)),
     }
@@ -114,13 +114,7 @@ async fn check(args: &LinkDrillArgs, global: &Global, output: Output) -> Result<
 }
 
 /// Adds what the mirror alone can tell to a report that already names the outage.
-async fn during_outage(
-    sites: &Sites,
-    name: &str,
-    mut report: Report,
-    purpose: Purpose,
-    output: Output,
-) -> Outcome {
+async fn during_outage(sites: &Sites, name: &str, mut report: Report, purpose: Purpose) -> Outcome {
     let targets = [None, Some(&sites.other_target)];
     for (client, target) in sites.quick_clients().iter().zip(targets) {
         let Ok(status) = crate::status(client).await else { continue };
@@ -128,7 +122,7 @@ async fn during_outage(
         let Some(link) = copy else { continue };
         let checked = async {
             let site = Site::read(client, name, true).await?.complete()?;
-            checks::of_mirror(&site, target, purpose, output).await
+            checks::of_mirror(&site, target, purpose).await
         };
         let command = |text: &str| target.map_or_else(|| text.to_owned(), |it| it.qualify(text));
         match checked.await {

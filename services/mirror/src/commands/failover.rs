@@ -69,9 +69,6 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
             name_groups(missing_groups)
         ));
     }
-    if force && !args.skip_checks {
-        checks::time::refuse_expiry(&client, name).await?;
-    }
     let promoted = if force { crate::promote(&client, name).await } else { Ok(link.term) };
     // This may ask the old source, so it follows the promotion.
     let doubtful = match promoted {
@@ -100,7 +97,7 @@ pub async fn promote(args: &PromoteArgs, global: &Global, output: Output) -> Res
     if let Some(doubtful) = &doubtful {
         document[FIELD] = json!(doubtful);
     }
-    let report = checks::before_promotion(&client, name, force, output).await;
+    let report = checks::before_promotion(&client, name, force).await;
     let mut findings = report.findings_text(output.color);
     if !findings.is_empty() {
         document["findings"] = json!(report.findings);

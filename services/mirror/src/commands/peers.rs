@@ -45,7 +45,8 @@ impl Peer {
     }
 
     async fn ask(file: &Path, global: &Global) -> Result<Self, Failure> {
-        let client = sdk::listening_client(&global.open_site(file)?, |_| {})?;
+        let site = global.open_site(file)?.allowing_previous_release();
+        let client = sdk::listening_client(&site, |_| {})?;
         let caller = client.who_am_i().await?;
         let answer = client.list_available_links(false).await?;
         Ok(Self {

@@ -41,9 +41,10 @@ impl Sites {
         Ok(sites)
     }
 
-    /// The options of the site whose profile is `from`.
+    /// The options of the site whose profile is `from`. It may run the previous release, because a
+    /// mirror is upgraded before its source.
     pub async fn other_options(from: &Path, global: &Global) -> Result<Global, Failure> {
-        profile::other_site(from, global).await.map_err(of_the_profile)
+        profile::other_site(from, &global.allowing_previous_release()).await.map_err(of_the_profile)
     }
 
     pub fn with_clients(

@@ -14,9 +14,7 @@ use quorate_proto::{admin::v1::ReplacedCursor, groups::name_groups};
 use serde_json::{Value, json};
 
 use super::{other_profile, peers::Peer, time};
-use crate::{
-    Link, Role, run::with_profile, site::is_ending, status::missing_groups, topics::name_topics,
-};
+use crate::{Link, Role, site::is_ending, status::missing_groups, topics::name_topics};
 
 /// A runner that works reports several times a second.
 const SILENT_MS: u64 = 3000;
@@ -145,22 +143,13 @@ fn last_contact(contact: LinkContact) -> String {
     }
 }
 
-/// The format level that runners of release 0.9.0 report.
-const LEVEL_OF_0_9: u32 = 14;
-
 /// What an operator should know, although the link works.
-fn remarks(link: &Link) -> Vec<String> {
-    let skipped = link.groups.iter().filter_map(|row| row.skipped_ago_ms).min().map(|ms| {
-        format!(
-            "{} ago, records were skipped that had expired at the source before they were copied.",
-            time(ms)
-        )
-    });
-    let outdated = link.runner.as_ref().filter(|it| it.format_level < LEVEL_OF_0_9).map(|_| {
-        "The runner, or a node of this site, is older than release 0.9.0. Until it is upgraded, the \
-         copies get no lineage, no workers' claims and no times to live.".to_owned()
-    });
-    skipped.into_iter().chain(outdated).collect()
+fn skipped_records(link: &Link) -> Option<String> {
+    let ago_ms = link.groups.iter().filter_map(|row| row.skipped_ago_ms).min()?;
+    Some(format!(
+        "{} ago, records were skipped that had expired at the source before they were copied.",
+        time(ago_ms)
+    ))
 }
 
 fn partial_topics(link: &Link) -> BTreeSet<String> {
@@ -311,17 +300,13 @@ fn text(links: &[(&Link, Option<String>)], peers: &[Peer], color: bool) -> Strin
         table.row(cells.map(|cell| cell.as_deref().unwrap_or("-").into()).into());
         let report = runner.filter(|r| !r.problem.is_empty() || r.silent_ms > SILENT_MS).map(|r| {
             let problem = if r.problem.is_empty() { "no problem" } else { &r.problem };
-            // A runner of release 0.8.0 reports the source's commands as they are.
-            let problem = match r.failing_source_groups() {
-                Some(_) => with_profile("SOURCE", problem),
-                None => problem.to_owned(),
-            };
             let problem = escaped(problem.as_bytes());
             format!("{} ago, the runner reported: {problem}", time(r.silent_ms))
         });
         let difference =
             peers.iter().find(|peer| peer.is_of(link)).and_then(|peer| peer.remark(link));
-        for note in attention.iter().chain(&report).chain(&difference).chain(&remarks(link)) {
+        for note in attention.iter().chain(&report).chain(&difference).chain(&skipped_records(link))
+        {
             notes += &format!("\n{}: {}\n", link.name, note);
         }
     }

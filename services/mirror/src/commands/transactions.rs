@@ -42,7 +42,7 @@ pub async fn of_promotion(preview: &Preview, asked_ms: u64, global: &Global) -> 
 /// `None`: the site is another one, or doesn't answer. The report then says that it lacks the tables.
 async fn old_source(file: &Path, link: &Link, global: &Global) -> Option<Client> {
     let identify = async {
-        let site = profile::other_site(file, global).await.ok()?;
+        let site = profile::other_site(file, &global.allowing_previous_release()).await.ok()?;
         let client = sdk::builder(&site).request_timeout(OLD_SOURCE_TIMEOUT).build().ok()?;
         let who = client.who_am_i().await.ok()?;
         (who.cluster_id == link.peer_cluster_id).then_some(client)

@@ -72,7 +72,7 @@ impl Run<'_> {
         let packer = Packer::new(self.target.layout, known);
         let writer = Writer::new(self.target, &self.runs, group);
         let late_cursors = Vec::new();
-        // This is the only sign of a format level that records ties.
+        // `upgrade.hold` may keep a source of the previous release at a level that records no ties.
         let has_ties = self.source.rows.iter().all(|row| row.keeps_ages);
         let omitted = match self.refused.is_empty() {
             true => Omissions::new(has_ties),
@@ -219,14 +219,7 @@ impl Lane<'_> {
             skips_unreadable: true,
             ..Open::default()
         };
-        let export = source.client.export(open, known).await;
-        export.map_err(|error| match &self.restriction {
-            // Nodes before 0.10.0 export only whole links.
-            Some(restriction) if error.kind() == ErrorKind::Invalid => {
-                restriction.refusal.clone().into()
-            }
-            _ => error.into(),
-        })
+        Ok(source.client.export(open, known).await?)
     }
 
     /// Copies cuts until the export fails, and returns its error. `Err`: the target has failed.

@@ -137,15 +137,8 @@ pub(crate) fn jittered(bound: Duration) -> Duration {
 }
 
 /// Gives each command in `text` a placeholder for its profile.
-#[cfg(feature = "commands")]
 pub(crate) fn with_profile(placeholder: &str, text: &str) -> String {
     quorate_kit::target::Target::placeholder(placeholder).qualify(text)
-}
-
-/// Without the command line, no command gets a cluster.
-#[cfg(not(feature = "commands"))]
-pub(crate) fn with_profile(_placeholder: &str, text: &str) -> String {
-    text.to_owned()
 }
 
 fn shortened(text: &str, bytes: usize) -> String {

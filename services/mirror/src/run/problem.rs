@@ -1,6 +1,4 @@
 //! Why a run doesn't copy everything, as it reports that to the nodes.
-//!
-//! Programs before 0.10.0 take the groups and the site from the text before the first colon.
 
 use quorate_proto::{admin::v1::RunnerCause, groups::name_groups};
 

@@ -9,7 +9,7 @@
 //! | `subscription` | what members ask for, and the topics that this means |
 //! | `pattern` | regular expressions in RE2's syntax |
 //! | `assignors` | computing the targets |
-//! | `stored` | the stored form, which gateways of 0.8.0 leave intact |
+//! | `stored` | the stored form |
 
 pub mod assignors;
 mod heartbeat;

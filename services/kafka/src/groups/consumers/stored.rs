@@ -1,8 +1,6 @@
 //! The stored form of the members.
 //!
-//! A gateway of 0.8.0 may take over the log. It drops fields that it doesn't know, and must not take the group for an
-//! empty one. So all members are stored as the metadata of one classic member, with a protocol that no client has. That
-//! gateway keeps the metadata, refuses other members and tools, and removes the member when its session expires.
+//! All members are stored as the metadata of one classic member, with a protocol that no client has.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -15,7 +13,7 @@ use super::{
 };
 use crate::groups::stored::{Profile, Protocol, StoredMember};
 
-/// The protocol type and the protocol that a gateway of 0.8.0 sees.
+/// The protocol type and the protocol of that member.
 pub const PROTOCOL_TYPE: &str = "consumer-protocol";
 /// The id of every real member ends with a UUID.
 const MEMBER_ID: &str = "consumers";

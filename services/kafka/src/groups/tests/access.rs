@@ -26,8 +26,7 @@ fn principal(name: &'static str, rules: &[&str]) -> Principal {
         let (action, logs) = rule.split_once(':').unwrap();
         AccessRule { actions: vec![action.to_owned()], logs: logs.to_owned() }
     };
-    let rights = Rights::default();
-    rights.update(Some(CallerRules { rules: rules.iter().map(rule).collect() }));
+    let rights = Rights::new(Some(CallerRules { rules: rules.iter().map(rule).collect() }));
     Principal { name, rights, exclusive: Exclusive::default() }
 }
 
@@ -215,15 +214,6 @@ fn an_owner_from_an_earlier_release_keeps_its_access_and_its_protection() {
     assert_eq!(stranger().joins(&mut group, Some("x")), Err(GroupAuthorizationFailed));
     app().consumes(&mut group, "orders");
     assert_eq!(principal("old", &["read:x"]).joins(&mut group, Some("orders")), Ok(()));
-}
-
-#[test]
-fn with_nodes_that_report_no_rules_a_group_belongs_to_its_first_member() {
-    let unknown = |name| Principal { rights: Rights::default(), ..principal(name, &[]) };
-    let mut group = Group::default();
-    unknown("app").consumes(&mut group, "orders");
-    assert_eq!(unknown("other").joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
-    assert_eq!(unknown("app").joins(&mut group, Some("orders")), Ok(()));
 }
 
 #[test]

@@ -179,53 +179,57 @@ impl World {
     }
 }
 
-#[test]
-fn no_partition_has_two_owners_and_in_the_end_each_has_one() {
-    for seed in 0..100 {
-        println!("seed {seed}");
-        let mut random = StdRng::seed_from_u64(seed);
-        let topics = vec![topic('a', 7), topic('b', 3), topic('c', 1)];
-        let mut world = World { topics, ..World::default() };
-        world.clients = (0..6).map(|position| world.start(position)).collect();
-        for _ in 0..1500 {
-            let position = random.random_range(0..world.clients.len());
-            match random.random_range(0..200) {
-                0..3 => world.fail_over(),
-                3..7 => world.restart(position, random.random()),
-                7 => world.topics[position % 3].partitions += 1,
-                8..11 => {
-                    world.clients[position].topics = SUBSCRIPTIONS[random.random_range(0..4)];
-                    world.clients[position].reported = None;
-                }
-                11 => world.pass(Duration::from_secs(random.random_range(0..12))),
-                12..30 => world.pass(Duration::from_millis(random.random_range(0..500))),
-                30..35 => world.store(),
-                35..70 => world.work(position),
-                70..100 if !world.commits.is_empty() => {
-                    let recent = world.commits.len().saturating_sub(60)..world.commits.len();
-                    world.deliver(random.random_range(recent));
-                }
-                _ => world.heartbeat(position, random.random_ratio(1, 8)),
-            }
-            world.owners();
-        }
-        for _ in 0..25 {
-            for position in 0..world.clients.len() {
-                world.heartbeat(position, false);
-                world.work(position);
-            }
-            world.pass(Duration::from_secs(1));
-        }
-        let owners = world.owners();
-        let is_wanted =
-            |name: &str| world.clients.iter().any(|client| client.topics.contains(name));
-        let wanted = world.topics.iter().filter(|topic| is_wanted(&topic.name));
-        assert_eq!(owners.len() as i32, wanted.map(|topic| topic.partitions).sum::<i32>());
+mod long_running {
+    use super::*;
 
-        // Once it is calm, a change of coordinator goes unnoticed.
-        world.fail_over();
-        (0..world.clients.len()).for_each(|position| world.heartbeat(position, false));
-        assert_eq!(world.owners(), owners);
-        assert!(world.registry.get(GROUP).unwrap().consumers.is_stable());
+    #[test]
+    fn no_partition_has_two_owners_and_in_the_end_each_has_one() {
+        for seed in 0..100 {
+            println!("seed {seed}");
+            let mut random = StdRng::seed_from_u64(seed);
+            let topics = vec![topic('a', 7), topic('b', 3), topic('c', 1)];
+            let mut world = World { topics, ..World::default() };
+            world.clients = (0..6).map(|position| world.start(position)).collect();
+            for _ in 0..1500 {
+                let position = random.random_range(0..world.clients.len());
+                match random.random_range(0..200) {
+                    0..3 => world.fail_over(),
+                    3..7 => world.restart(position, random.random()),
+                    7 => world.topics[position % 3].partitions += 1,
+                    8..11 => {
+                        world.clients[position].topics = SUBSCRIPTIONS[random.random_range(0..4)];
+                        world.clients[position].reported = None;
+                    }
+                    11 => world.pass(Duration::from_secs(random.random_range(0..12))),
+                    12..30 => world.pass(Duration::from_millis(random.random_range(0..500))),
+                    30..35 => world.store(),
+                    35..70 => world.work(position),
+                    70..100 if !world.commits.is_empty() => {
+                        let recent = world.commits.len().saturating_sub(60)..world.commits.len();
+                        world.deliver(random.random_range(recent));
+                    }
+                    _ => world.heartbeat(position, random.random_ratio(1, 8)),
+                }
+                world.owners();
+            }
+            for _ in 0..25 {
+                for position in 0..world.clients.len() {
+                    world.heartbeat(position, false);
+                    world.work(position);
+                }
+                world.pass(Duration::from_secs(1));
+            }
+            let owners = world.owners();
+            let is_wanted =
+                |name: &str| world.clients.iter().any(|client| client.topics.contains(name));
+            let wanted = world.topics.iter().filter(|topic| is_wanted(&topic.name));
+            assert_eq!(owners.len() as i32, wanted.map(|topic| topic.partitions).sum::<i32>());
+
+            // Once it is calm, a change of coordinator goes unnoticed.
+            world.fail_over();
+            (0..world.clients.len()).for_each(|position| world.heartbeat(position, false));
+            assert_eq!(world.owners(), owners);
+            assert!(world.registry.get(GROUP).unwrap().consumers.is_stable());
+        }
     }
 }

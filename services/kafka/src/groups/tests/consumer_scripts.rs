@@ -179,19 +179,9 @@ fn only_an_empty_group_changes_its_protocol() {
 }
 
 #[test]
-fn an_earlier_release_sees_a_classic_member_and_keeps_it() {
+fn a_group_that_release_0_8_has_rewritten_keeps_its_members() {
     let stored = Script::revoking().group.store();
-    // Under another id, the member is as opaque to this release as it is to 0.8.0.
-    let mut opaque = StoredGroup { uses_consumer_protocol: false, ..stored.clone() };
-    opaque.members[0].id = "opaque".to_owned();
-    let mut old = Script { group: Group::restore(opaque, Duration::ZERO), ..Script::default() };
-    let joined = old.group.join(join("c", true, &["range"], b""), UNLIMITED, old.now);
-    assert_eq!(joined.err(), Some(InconsistentGroupProtocol));
-    assert_eq!(old.commit("", -1, &[0]), Err(UnknownMemberId));
-
-    let mut rewritten = old.group.store();
-    rewritten.members[0].id.clone_from(&stored.members[0].id);
-    assert_eq!(Group::restore(rewritten, old.now).store(), stored);
-    old.pass(SESSION);
-    assert!(old.group.is_empty() && old.group.generation > stored.generation);
+    // That release kept the member's metadata, and dropped the fields that it didn't know.
+    let rewritten = StoredGroup { uses_consumer_protocol: false, ..stored.clone() };
+    assert_eq!(Group::restore(rewritten, Duration::ZERO).store(), stored);
 }

@@ -49,7 +49,7 @@ fn join(id: &str, new: bool, protocols: &[&str], metadata: &[u8]) -> Join {
 
 /// A user with all permissions.
 fn root() -> User<'static> {
-    static RIGHTS: LazyLock<Rights> = LazyLock::new(Rights::default);
+    static RIGHTS: LazyLock<Rights> = LazyLock::new(|| Rights::new(None));
     static EXCLUSIVE: LazyLock<Exclusive> = LazyLock::new(Exclusive::default);
     User {
         principal: "root",

@@ -7,14 +7,14 @@
 //! | `logs` | topics, dead letters, atomic appends, consumer groups, cursors, archive reads |
 //! | `principals` | whether the applications may work at the mirror |
 //! | `runners` | before `mirror extend`: whether the runners may copy the added logs |
-//! | `time` | both sites' clocks, and what would expire at once |
+//! | `time` | both sites' clocks |
 //! | `transactions` | Kafka's transactions that would outlast a switch's timeout |
 
 mod logs;
 mod nodes;
 mod principals;
 pub mod runners;
-pub mod time;
+mod time;
 mod transactions;
 
 use std::{fmt::Display, time::Duration};
@@ -91,7 +91,6 @@ struct Checks<'a> {
     purpose: Purpose,
     mirror: Side<'a>,
     source: Option<Side<'a>>,
-    output: Output,
 }
 
 impl Checks<'_> {
@@ -143,7 +142,6 @@ impl Checks<'_> {
             self.transactions(&mut report).await?;
         }
         self.clocks(&mut report);
-        self.expiry(&mut report).await;
         self.dead_letters(&mut report);
         self.atomic_appends(&mut report);
         self.groups(&mut report).await?;
@@ -171,7 +169,6 @@ pub async fn of_both(
     [here, other]: [&Site; 2],
     purpose: Purpose,
     global: &Global,
-    output: Output,
 ) -> Result<Outcome> {
     let (near, far) = join(
         Side::read(here, None, profile::word_for(global)),
@@ -180,18 +177,13 @@ pub async fn of_both(
     .await;
     let [source, mirror] =
         if inventory::is_source(here, other) { [near?, far?] } else { [far?, near?] };
-    Checks { purpose, mirror, source: Some(source), output }.run().await
+    Checks { purpose, mirror, source: Some(source) }.run().await
 }
 
 /// The checks that need no source.
-pub async fn of_mirror(
-    site: &Site,
-    target: Option<&Target>,
-    purpose: Purpose,
-    output: Output,
-) -> Result<Outcome> {
+pub async fn of_mirror(site: &Site, target: Option<&Target>, purpose: Purpose) -> Result<Outcome> {
     let mirror = Side::read(site, target, String::new()).await?;
-    Checks { purpose, mirror, source: None, output }.run().await
+    Checks { purpose, mirror, source: None }.run().await
 }
 
 /// The checks of a switch that has not begun. It prints their findings.
@@ -201,7 +193,7 @@ pub async fn before_switch(
     global: &Global,
     output: Output,
 ) -> Result<Report, Failure> {
-    let report = advisory(of_both(sites, both, Purpose::Switch, global, output).await);
+    let report = advisory(of_both(sites, both, Purpose::Switch, global).await);
     if !report.findings.is_empty() {
         output.note(report.findings_text(output.color_stderr).trim_end());
     }
@@ -218,10 +210,10 @@ pub async fn before_switch(
 }
 
 /// The checks in the preview of a promotion. They don't delay the promotion itself.
-pub async fn before_promotion(client: &Client, name: &str, force: bool, output: Output) -> Report {
+pub async fn before_promotion(client: &Client, name: &str, force: bool) -> Report {
     let checked = async {
         let site = Site::read(client, name, true).await?.complete()?;
-        of_mirror(&site, None, Purpose::Promotion, output).await
+        of_mirror(&site, None, Purpose::Promotion).await
     };
     OptionFuture::from((!force).then_some(checked)).await.map(advisory).unwrap_or_default()
 }

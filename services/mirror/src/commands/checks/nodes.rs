@@ -263,10 +263,10 @@ mod tests {
             disk: Some(DiskStatus { free_bytes: 10, total_bytes: 20, ..DiskStatus::default() }),
             groups: vec![GroupStatus {
                 voters: vec![1, 2, 3],
-                level: 13,
+                level: 15,
                 ..GroupStatus::default()
             }],
-            supported_level: 13,
+            supported_level: 15,
             ..StatusResponse::default()
         });
         Nodes { statuses: statuses.collect(), ..Nodes::default() }
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn a_mirror_needs_the_format_level_of_its_source() {
-        let outdated = [None, Some(13), Some(14)].map(|level| nodes([""; 3]).outdated(level));
+        let outdated = [None, Some(15), Some(16)].map(|level| nodes([""; 3]).outdated(level));
         assert_eq!(outdated.map(|what| what.is_some()), [false, false, true]);
     }
 }

@@ -215,8 +215,8 @@ impl Checks<'_> {
     /// Reports what the mirror accepts although the source has revoked it. Returns what a copy would do.
     async fn revocations(&self, report: &mut Report, source: &Side<'_>) -> Plan {
         let plan = async {
-            let theirs = Access::of(&source.site.client, self.output).snapshot().await?;
-            let ours = Access::of(&self.mirror.site.client, self.output).snapshot().await?;
+            let theirs = Access::of(&source.site.client).snapshot().await?;
+            let ours = Access::of(&self.mirror.site.client).snapshot().await?;
             Ok::<_, Failure>(Plan::make(&theirs, &ours, &Selection::default(), units::now_ms()))
         };
         let plan = plan.await.unwrap_or_else(|failure| {
