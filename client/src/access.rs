@@ -126,7 +126,6 @@ impl Client {
     /// # Errors
     /// - [`NotAuthenticated`](crate::ErrorKind::NotAuthenticated) if its credentials are missing or invalid
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if its certificate names no existing principal
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs a release before 0.8.0
     pub async fn who_am_i(&self) -> Result<WhoAmIResponse> {
         let any_node = Consistency::eventual();
         let asked =
@@ -139,12 +138,11 @@ impl Client {
 
 impl Admin {
     /// Returns the permissions of the principal `name`, or of all principals (`None`). Needs the permission `access`.
-    /// From release 0.10.0 of the node on, the answer has every change that was acknowledged before the call.
+    /// The answer has every change that was acknowledged before the call.
     ///
     /// # Errors
     /// - [`Unavailable`](crate::ErrorKind::Unavailable) if this node is behind, or group 0 has no leader
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if no rule allows it
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs an older release
     pub async fn access(&self, name: Option<&str>) -> Result<GetAccessResponse> {
         let request = wire::GetAccessRequest { name: name.unwrap_or_default().to_owned() };
         let (transport, to, timeout) = self.parts();

@@ -109,8 +109,7 @@ impl Admin {
     /// Drains the member `node` through this node. That works even if clients can't reach the member.
     ///
     /// # Errors
-    /// - those of [`Self::drain`]
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if either node runs a release before 0.10.0
+    /// The same as [`Self::drain`].
     pub async fn drain_member(&self, node: u64, time: Duration, force: bool) -> Result<()> {
         let drain = Some(drain_request(time, force));
         call!(self.drain_member(wire::DrainMemberRequest { node_id: node, drain }))?;
@@ -124,7 +123,6 @@ impl Admin {
     /// # Errors
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
     /// - [`Invalid`](crate::ErrorKind::Invalid) if a zone name is invalid
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if a member runs an older release
     pub async fn prefer_leaders(&self, zones: &[String]) -> Result<Members> {
         let request = wire::PreferLeadersRequest { zones: zones.to_vec() };
         Ok(call!(self.prefer_leaders(request))?.members.unwrap_or_default())
@@ -195,7 +193,6 @@ impl Admin {
     ///   [`Self::change_members`]
     /// - [`Conflict`](crate::ErrorKind::Conflict) with placement, if too few nodes would be left, a
     ///   member would become a read replica, or a goal is withdrawn
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run version 0.10.0
     pub async fn set_member_goals(&self, request: wire::SetMemberGoalsRequest) -> Result<Members> {
         Ok(call!(self.set_member_goals(request))?.members.unwrap_or_default())
     }
@@ -205,7 +202,6 @@ impl Admin {
     /// # Errors
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
     /// - [`Conflict`](crate::ErrorKind::Conflict) with placement; use [`Self::placement`]
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs a version before 0.10.0
     pub async fn member_goals(&self) -> Result<wire::GetMemberGoalsResponse> {
         call!(self.get_member_goals(wire::GetMemberGoalsRequest {}))
     }
@@ -228,7 +224,6 @@ impl Admin {
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead the group
     /// - [`Unavailable`](crate::ErrorKind::Unavailable) if the nodes agree on no time
     /// - [`Invalid`](crate::ErrorKind::Invalid) if they agree on another
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run version 0.10.0
     pub async fn accept_time(
         &self,
         group: u32,
@@ -243,7 +238,6 @@ impl Admin {
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead the log's group
     /// - [`Conflict`](crate::ErrorKind::Conflict) if a replica or the archive has an intact copy
     /// - [`Unavailable`](crate::ErrorKind::Unavailable) while one may have
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run version 0.10.0
     pub async fn give_up_records(&self, request: wire::GiveUpRecordsRequest) -> Result<u64> {
         Ok(call!(self.give_up_records(request))?.next_offset)
     }

@@ -7,7 +7,7 @@ use quorate_proto::v1 as wire;
 use crate::{
     call::{Call, rpc},
     client::Client,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::Result,
     logs::{CreatedLog, LogInfo, LogOptions, present},
     retry::Safety,
 };
@@ -29,25 +29,12 @@ pub(crate) fn to_wire(attributes: &Attributes) -> Option<wire::Attributes> {
     (!attributes.is_empty()).then_some(wire::Attributes { entries, version: 0 })
 }
 
-/// Nodes before 0.8.0 ignore the attributes of a new log. `log` is their answer.
-pub(crate) fn understood(asked: &Attributes, log: &LogInfo) -> Result<()> {
-    if !asked.is_empty() && log.attributes.is_none() {
-        let message = format!(
-            "{:?} was created without its attributes, which need version 0.8.0 on all nodes; \
-             upgrade them, and then set the attributes",
-            log.name
-        );
-        return Err(Error::of(ErrorKind::Unsupported, message).with_effect(Effect::Applied));
-    }
-    Ok(())
-}
-
 impl Client {
     /// Like [`Self::create_log_from`], and gives the log its attributes in the same step. A log that
     /// exists already keeps its own.
     ///
     /// # Errors
-    /// The same as [`Self::create_log_from`], and [`Invalid`](ErrorKind::Invalid) if the attributes
+    /// The same as [`Self::create_log_from`], and [`Invalid`](crate::ErrorKind::Invalid) if the attributes
     /// exceed their limits.
     pub async fn create_log_with_attributes(
         &self,
@@ -66,11 +53,10 @@ impl Client {
     /// [`attributes_of`] as `expected_version`, so that you don't overwrite a concurrent change.
     ///
     /// # Errors
-    /// - [`LogNotFound`](ErrorKind::LogNotFound)
-    /// - [`LogRecreated`](ErrorKind::LogRecreated) if the log has another incarnation
-    /// - [`Conflict`](ErrorKind::Conflict) if its attributes have another version
-    /// - [`Invalid`](ErrorKind::Invalid) if the attributes exceed their limits
-    /// - [`Unsupported`](ErrorKind::Unsupported) while a node of the cluster runs an older release
+    /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation
+    /// - [`Conflict`](crate::ErrorKind::Conflict) if its attributes have another version
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if the attributes exceed their limits
     pub async fn set_attributes(
         &self,
         name: &str,

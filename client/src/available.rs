@@ -41,7 +41,7 @@ impl Client {
     /// client's timeout, and names them. A log that is not listed may exist in one of those groups.
     ///
     /// # Errors
-    /// No group is available, or one is unavailable and the nodes run a release before 0.9.0.
+    /// No group is available.
     pub async fn list_available_logs(
         &self,
         prefix: &str,
@@ -55,7 +55,7 @@ impl Client {
     }
 
     /// Like [`Self::list_available_logs`], but also lists the logs that the caller may only append
-    /// to. These are all logs that it may describe. Nodes before 0.9.0 leave those out.
+    /// to. These are all logs that it may describe.
     ///
     /// # Errors
     /// As for [`Self::list_available_logs`].

@@ -18,7 +18,7 @@ use crate::errors::{Error, Result};
 /// Largest size of a record in bytes: value, key and headers together. Each header after the first
 /// [`MAX_HEADERS`] counts 8 bytes more than its name and value.
 pub const MAX_RECORD_BYTES: usize = 10 * 1024 * 1024;
-/// The same limit in clusters below format level 15, and so in releases before 0.10.0.
+/// Largest size of a record that does not count as large, in bytes.
 pub const MAX_SMALL_RECORD_BYTES: usize = quorate_packing::MAX_SMALL_RECORD_BYTES;
 /// Largest size of a serialized batch of several records, in bytes. A larger record has a batch to itself.
 pub const MAX_BATCH_BYTES: usize = 4 * 1024 * 1024;
@@ -28,11 +28,8 @@ pub const MAX_BATCH_RECORDS: usize = 65_536;
 pub const MAX_KEY_BYTES: usize = 64 * 1024;
 /// Maximum number of headers of one record.
 pub const MAX_RECORD_HEADERS: usize = quorate_packing::MAX_RECORD_HEADERS;
-/// Maximum number of headers of one record while a node runs a release before 0.9.0.
+/// So many headers of a record count only their names and values towards [`MAX_RECORD_BYTES`].
 pub const MAX_HEADERS: usize = 64;
-/// Largest size of all headers of one record in bytes, names and values together, while a node runs
-/// a release before 0.9.0.
-pub const MAX_HEADER_BYTES: usize = 64 * 1024;
 
 const _: () = assert!(MAX_BATCH_BYTES == MAX_PLAIN_BYTES);
 const _: () = assert!(MAX_RECORD_BYTES == quorate_packing::MAX_RECORD_BYTES);
@@ -93,11 +90,6 @@ impl Record {
 
     fn header_bytes(&self) -> usize {
         self.headers.iter().map(|(name, value)| name.len() + value.len()).sum()
-    }
-
-    /// Whether nodes before release 0.9.0 refuse the record because of its headers.
-    pub(crate) fn has_large_headers(&self) -> bool {
-        self.headers.len() > MAX_HEADERS || self.header_bytes() > MAX_HEADER_BYTES
     }
 
     fn into_wire(self) -> wire::Record {
@@ -371,9 +363,6 @@ impl BatchBuilder {
     /// Adds a record that marks `key` as deleted, for readers that keep only the newest record of
     /// each key. The log itself keeps all records of a key.
     ///
-    /// The append fails with [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run
-    /// release 0.2.0 or later.
-    ///
     /// # Errors
     /// The same as [`Self::push`].
     pub fn push_deletion(&mut self, key: impl Into<Bytes>) -> Result<()> {
@@ -414,9 +403,6 @@ impl BatchBuilder {
 
     /// Adds a record from borrowed parts, whose values may be null and which may have a timestamp
     /// of its own. A key with a null value is a [deletion](Self::push_deletion).
-    ///
-    /// With a timestamp or any other null value, the append fails with
-    /// [`Unsupported`](crate::ErrorKind::Unsupported) until all nodes run release 0.8.0 or later.
     ///
     /// # Errors
     /// The same as [`Self::push`].

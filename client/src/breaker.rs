@@ -187,7 +187,7 @@ async fn survey(transport: &dyn Transport, routing: &Routing) -> Option<Outage> 
         if let Some(earlier) = &outage {
             missing.retain(|group| earlier.missing.contains(group));
         }
-        // A release before 0.10.0 doesn't say which logs a group has.
+        // An answer without groups describes no layout.
         if missing.is_empty() || answer.groups == 0 {
             return None;
         }

@@ -67,22 +67,6 @@ macro_rules! rpc {
 }
 pub(crate) use rpc;
 
-/// Like `rpc!`, for a read of one log. Compares the answer's header with the request's bookmark.
-macro_rules! read_rpc {
-    ($method:ident, $request:ident) => {
-        |transport, to, timeout| {
-            let request = $request.clone();
-            let required = $crate::bookmark::Required::by(request.consistency.as_ref());
-            async move {
-                let mut answer = transport.$method(&to, request, timeout).await?;
-                required.check(answer.header.as_mut()).map_err(|error| error.at(to.as_str()))?;
-                Ok(answer)
-            }
-        }
-    };
-}
-pub(crate) use read_rpc;
-
 /// Counts as a read in flight at a replica until it is dropped.
 pub(crate) struct Load {
     shared: Arc<Shared>,

@@ -3,7 +3,7 @@
 mod builder;
 
 use std::{
-    sync::{Arc, Mutex, OnceLock, atomic::AtomicBool},
+    sync::{Arc, Mutex, OnceLock},
     time::Duration,
 };
 
@@ -46,8 +46,6 @@ pub(crate) struct Shared {
     pub(crate) table_writes: Arc<()>,
     pub(crate) trunks: Trunks,
     pub(crate) tails: SharedTails,
-    /// If the cluster has a table, all its nodes know about tables.
-    pub(crate) has_seen_table: AtomicBool,
 }
 
 impl Shared {
@@ -66,7 +64,6 @@ impl Shared {
             table_writes: Arc::default(),
             trunks: Trunks::default(),
             tails: SharedTails::default(),
-            has_seen_table: AtomicBool::new(false),
         }
     }
 }

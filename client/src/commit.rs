@@ -32,8 +32,6 @@ impl Client {
     /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if the last commit had a higher epoch
     /// - [`Invalid`](crate::ErrorKind::Invalid) if the name lacks [`KAFKA_CURSOR_PREFIX`], or if the
     ///   log has too many cursors
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older
-    ///   release
     pub async fn commit_cursor(
         &self,
         log: &str,

@@ -13,7 +13,7 @@ use crate::{
     retry::Safety,
 };
 
-/// Identifies a batch of a producer that counts records. Requires format level 12.
+/// Identifies a batch of a producer that counts records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CountingOptions {
     /// The producer's id. It can't be used for sequences that count batches.

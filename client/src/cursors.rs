@@ -166,8 +166,6 @@ pub struct Claimed {
 pub struct ClaimNotes {
     /// The worker gets nothing although there are new records, because the shared cursor is at one of its limits.
     pub is_full: bool,
-    /// The cluster accepts [`Client::acknowledge_postponed`].
-    pub takes_untried: bool,
     /// The log is partition 0 of a topic with so many partitions. Otherwise 0.
     pub partitions: u32,
     /// The cursor passes over compacted records, which [`Client::claim_compacted`] would deliver.
@@ -237,7 +235,6 @@ impl Client {
     /// # Errors
     /// - [`CursorNotFound`](crate::ErrorKind::CursorNotFound) if there is no such cursor, and
     ///   [`ClaimOptions::create`] is not set
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     pub async fn claim(&self, log: &str, cursor: &str, options: &ClaimOptions) -> Result<Claimed> {
         self.claim_limited(log, cursor, options, 0).await
     }
@@ -320,7 +317,6 @@ impl Client {
         self.note_omissions(log, "consume", answer.partitions, answer.skips_compacted);
         let notes = ClaimNotes {
             is_full: answer.full,
-            takes_untried: answer.takes_untried,
             partitions: answer.partitions,
             skips_compacted: answer.skips_compacted,
         };
@@ -370,7 +366,7 @@ impl Client {
     /// Like [`Self::acknowledge`], but the claim does not count as a delivery of the records in `back`.
     ///
     /// # Errors
-    /// The same as [`Self::acknowledge`]. A cluster refuses it unless its claims have [`ClaimNotes::takes_untried`].
+    /// The same as [`Self::acknowledge`].
     pub async fn acknowledge_postponed(&self, acknowledgement: &Acknowledgement) -> Result<u64> {
         self.send_acknowledgement(wire::Acknowledgement {
             untried: true,

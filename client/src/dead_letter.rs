@@ -9,7 +9,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::{
     append::{AppendOptions, AppendPart},
-    batch::{Batch, BatchBuilder, MAX_SMALL_RECORD_BYTES, Record, RecordDetails},
+    batch::{Batch, BatchBuilder, Record, RecordDetails},
     client::Client,
     consistency::Consistency,
     cursors::Acknowledgement,
@@ -24,28 +24,6 @@ const MAX_ERROR_BYTES: usize = 1024;
 
 /// How long a dead-letter log in another group may delay the start of a worker.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Which limits a dead letter keeps to with its added headers.
-#[derive(Clone, Copy)]
-enum Limits {
-    /// Those of this release.
-    Current,
-    /// Also the size of a record before release 0.10.0.
-    SmallRecord,
-    /// Also the limits on headers before release 0.9.0.
-    SmallHeaders,
-}
-
-impl Limits {
-    /// A batch checks the current limits.
-    fn allow(self, record: &Record) -> bool {
-        match self {
-            Self::Current => true,
-            Self::SmallRecord => record.size_bytes() <= MAX_SMALL_RECORD_BYTES,
-            Self::SmallHeaders => Self::SmallRecord.allow(record) && !record.has_large_headers(),
-        }
-    }
-}
 
 /// The move of a record to a dead-letter log.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,13 +58,7 @@ impl DeadLetter {
     }
 
     /// The append of the record, with a producer by which the log recognises a repetition: the hash of `step`.
-    fn part(
-        &self,
-        claim: &Acknowledgement,
-        batch: &ReadBatch,
-        step: &str,
-        limits: Limits,
-    ) -> Result<AppendPart> {
+    fn part(&self, claim: &Acknowledgement, batch: &ReadBatch, step: &str) -> Result<AppendPart> {
         let Self { offset, log, .. } = self;
         let mut batch = batch.clone();
         batch.hide_before(*offset);
@@ -98,36 +70,9 @@ impl DeadLetter {
         let producer = ProducerId(*hash.first_chunk().expect("a hash has 32 bytes"));
         Ok(AppendPart {
             log: log.clone(),
-            batch: self.batch(claim, read.record, details, limits)?,
+            batch: self.batch(claim, read.record, details)?,
             options: AppendOptions { producer: Some((producer, 0)), ..AppendOptions::default() },
         })
-    }
-
-    /// Sends the record with all its headers, or with fewer if the cluster's format level does not allow them.
-    async fn send<F: Future<Output = Result<()>>>(
-        &self,
-        claim: &Acknowledgement,
-        batch: &ReadBatch,
-        step: &str,
-        append: impl Fn(AppendPart) -> F,
-    ) -> Result<()> {
-        let mut sent = self.part(claim, batch, step, Limits::Current)?;
-        let mut outcome = append(sent.clone()).await;
-        for limits in [Limits::SmallRecord, Limits::SmallHeaders] {
-            let is_refused = outcome.as_ref().is_err_and(|error| {
-                matches!(error.kind(), ErrorKind::Invalid | ErrorKind::Unsupported)
-                    && error.effect() == Effect::None
-            });
-            if !is_refused {
-                break;
-            }
-            let reduced = self.part(claim, batch, step, limits)?;
-            if reduced.batch != sent.batch {
-                sent = reduced;
-                outcome = append(sent.clone()).await;
-            }
-        }
-        outcome
     }
 
     fn acknowledgement(&self, claim: &Acknowledgement) -> wire::Acknowledgement {
@@ -153,7 +98,6 @@ impl DeadLetter {
         from: &Acknowledgement,
         mut record: Record,
         mut details: RecordDetails,
-        limits: Limits,
     ) -> Result<Batch> {
         details.remove_headers(&mut record, &Self::HEADERS);
         // A dead letter must not expire, and only a table would accept that.
@@ -172,11 +116,6 @@ impl DeadLetter {
             record
                 .headers
                 .extend(added.map(|(name, value)| ((*name).to_owned(), value.clone().into())));
-            if count > 0 && !limits.allow(&record) {
-                return Err(Error::invalid(
-                    "the headers may exceed the limits of earlier releases",
-                ));
-            }
             let mut batch = BatchBuilder::new();
             batch.push_detailed(record, &details)?;
             batch.build()
@@ -298,10 +237,9 @@ impl Client {
             "{} {:?} {} {} {}",
             claim.log, claim.incarnation, claim.cursor, claim.claim, letter.offset
         );
-        let append = |part| async move {
-            self.append_step(vec![part], vec![letter.acknowledgement(claim)], false).await.map(drop)
-        };
-        letter.send(claim, batch, &step, append).await.map_err(|error| letter.explain(error))
+        let part = letter.part(claim, batch, &step).map_err(|error| letter.explain(error))?;
+        let moved = self.append_step(vec![part], vec![letter.acknowledgement(claim)], false).await;
+        moved.map(drop).map_err(|error| letter.explain(error))
     }
 
     /// Like [`Self::move_dead_letter`], for a dead-letter log in any group. It checks the claim, appends the record,
@@ -321,23 +259,15 @@ impl Client {
             // All SDKs use this text, so that they recognise each other's dead letters.
             let incarnation = claim.incarnation.unwrap_or(0);
             let origin = format!("{} {incarnation} {} {}", claim.log, claim.cursor, letter.offset);
-            let append = |part: AppendPart| async move {
-                match self.append_with(&part.log, part.batch, &part.options).await {
-                    // An earlier worker's copy has another number of attempts, or another error.
-                    Err(error) if error.kind() == ErrorKind::SequenceReused => Ok(()),
-                    appended => appended.map(drop),
-                }
-            };
-            letter.send(claim, batch, &origin, append).await?;
-            let counted = letter.acknowledgement(claim);
-            let acknowledged = match self.send_acknowledgement(counted.clone()).await {
-                // Release 0.8.0 counts dead letters only together with their append.
-                Err(error) if error.kind() == ErrorKind::Invalid => {
-                    let plain = wire::Acknowledgement { dead_letter_log: String::new(), ..counted };
-                    self.send_acknowledgement(plain).await
-                }
-                acknowledged => acknowledged,
-            };
+            let part = letter.part(claim, batch, &origin)?;
+            let appended = self.append_with(&part.log, part.batch, &part.options).await;
+            // An earlier worker's copy has another number of attempts, or another error.
+            if let Err(error) = appended
+                && error.kind() != ErrorKind::SequenceReused
+            {
+                return Err(error);
+            }
+            let acknowledged = self.send_acknowledgement(letter.acknowledgement(claim)).await;
             acknowledged.map(drop).map_err(|error| error.with_effect(Effect::Unknown))
         };
         Box::pin(async move { steps.await.map_err(|error| letter.explain(error)) })
@@ -354,24 +284,16 @@ mod tests {
         let from = Acknowledgement { log: "l".into(), cursor: "c".into(), ..Default::default() };
         let letter =
             DeadLetter { offset: 7, log: "d".into(), attempts: 2, error: "€".repeat(999) };
-        let within = |limits, record| {
-            let batch = letter.batch(&from, record, RecordDetails::default(), limits).unwrap();
+        let headers = |record| {
+            let batch = letter.batch(&from, record, RecordDetails::default()).unwrap();
             Records::of(batch.bytes().clone()).next().unwrap().unwrap().headers
         };
-        let headers = |record| within(Limits::Current, record);
         let again = headers(Record::new("x").with_header("dead-letter-log", "earlier"));
         let values: Vec<_> = again.iter().map(|(_, value)| value.as_ref()).collect();
         assert_eq!(values, ["l", "7", "c", "2", &"€".repeat(341)].map(str::as_bytes));
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES - 200])).len(), 4);
         assert_eq!(headers(Record::new(vec![0; MAX_RECORD_BYTES])).len(), 0);
-        for limits in [Limits::SmallRecord, Limits::SmallHeaders] {
-            assert_eq!(within(limits, Record::new(vec![0; MAX_SMALL_RECORD_BYTES - 200])).len(), 4);
-            assert_eq!(within(limits, Record::new(vec![0; MAX_SMALL_RECORD_BYTES])).len(), 0);
-        }
-        assert_eq!(headers(Record::new(vec![0; MAX_SMALL_RECORD_BYTES])).len(), 5);
         let many = (0..MAX_HEADERS).fold(Record::new("x"), |record, _| record.with_header("h", ""));
-        assert_eq!(within(Limits::SmallHeaders, many.clone()).len(), MAX_HEADERS);
-        assert_eq!(within(Limits::SmallRecord, many.clone()).len(), MAX_HEADERS + 5);
         assert_eq!(headers(many).len(), MAX_HEADERS + 5);
     }
 }

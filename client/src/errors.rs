@@ -8,7 +8,6 @@
 mod from_wire;
 mod kind;
 mod reason;
-mod released;
 
 use std::{error::Error as StdError, fmt, time::Duration};
 
@@ -18,7 +17,6 @@ use quorate_proto::{refusals::Refusal, v1 as wire};
 pub use kind::ErrorKind;
 pub use quorate_proto::v1::{ArchiveFailure, Stamp};
 pub use reason::ErrorReason;
-pub(crate) use released::of_older_node;
 
 use crate::waiting::says_no_leader;
 

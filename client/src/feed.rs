@@ -13,7 +13,6 @@ use quorate_proto::v1::{self as wire, ReadResponse};
 
 use crate::{
     arrival::{self, Arrival},
-    bookmark::Required,
     call::{self, Call, Load},
     client::Client,
     consistency::Consistency,
@@ -329,12 +328,7 @@ async fn begin(
     }
     let tails = &client.shared.tails;
     let requested_at = Moment::now();
-    let required = Required::by(match &request {
-        StreamRequest::Read(request) => request.consistency.as_ref(),
-        StreamRequest::Tail { request, .. } => request.consistency.as_ref(),
-    });
-    let accept = |stream: Source, mut first: ReadResponse| -> Result<Began> {
-        required.check(first.header.as_mut()).map_err(|error| error.at(to.as_str()))?;
+    let accept = |stream: Source, first: ReadResponse| -> Result<Began> {
         let header = present(first.header.clone(), "header")?;
         Ok(Began { stream, header, first, requested_at })
     };

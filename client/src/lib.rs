@@ -181,9 +181,8 @@ pub use attributes::{Attributes, attributes_of};
 pub use available::AvailableLogs;
 pub use backoff::Backoff;
 pub use batch::{
-    Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADER_BYTES, MAX_HEADERS,
-    MAX_KEY_BYTES, MAX_RECORD_BYTES, MAX_RECORD_HEADERS, MAX_SMALL_RECORD_BYTES, Record,
-    RecordDetails,
+    Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_HEADERS, MAX_KEY_BYTES,
+    MAX_RECORD_BYTES, MAX_RECORD_HEADERS, MAX_SMALL_RECORD_BYTES, Record, RecordDetails,
 };
 pub use bookmark::{BadBookmark, Bookmark};
 pub use client::{Client, ClientBuilder};

@@ -76,7 +76,7 @@ impl Token {
 
     /// The token after a page that was requested with this one.
     pub(crate) fn followed_by(&self, mut page: Self) -> Self {
-        // A node of an earlier release doesn't repeat what the earlier pages lacked.
+        // What one page has lacked stays missing, whichever node or site answers the next.
         page.missing_groups.extend(&self.missing_groups);
         page.missing_groups.sort_unstable();
         page.missing_groups.dedup();

@@ -8,12 +8,12 @@ pub use quorate_proto::v1::{LogInfo, ReadHeader};
 
 use crate::{
     attributes::{self, Attributes},
-    call::{Call, read_rpc, rpc},
+    call::{Call, rpc},
     client::Client,
     consistency::{Consistency, Level},
     errors::{Error, Leader, Result, Stamp},
     position::Position,
-    retention::{Retention, RetentionPolicy, understood},
+    retention::{Retention, RetentionPolicy},
     retry::Safety,
 };
 
@@ -128,8 +128,7 @@ impl Client {
     /// ```
     ///
     /// # Errors
-    /// The same as [`Self::create_log`], and [`Unsupported`](crate::ErrorKind::Unsupported) for a
-    /// retention while a node of the cluster runs an older release.
+    /// The same as [`Self::create_log`].
     pub async fn create_log_from(&self, name: &str, options: &LogOptions) -> Result<CreatedLog> {
         self.create_log_with_policy(name, options, options.retention.map(Into::into).as_ref()).await
     }
@@ -169,11 +168,6 @@ impl Client {
             let (answer, endpoint) = self.call(call, rpc!(create_log, request)).await?;
             self.confirm(name, &endpoint, answer.stamp.as_ref());
             let log = present(answer.log, "log")?;
-            // A table that became a plain log is the greater problem, which the caller reports.
-            if answer.created && table.is_some() == log.table.is_some() {
-                understood(policy.copied(), &log)?;
-                attributes::understood(attributes, &log)?;
-            }
             Ok(CreatedLog {
                 log,
                 created: answer.created,
@@ -220,7 +214,7 @@ impl Client {
             consistency: Some(consistency.to_wire()),
         };
         let call = Call::read("DescribeLog", name, consistency);
-        let (answer, endpoint) = self.call(call, read_rpc!(describe_log, request)).await?;
+        let (answer, endpoint) = self.call(call, rpc!(describe_log, request)).await?;
         let header = present(answer.header, "header")?;
         self.learn(name, &endpoint, &header);
         self.learn_level(name, consistency, &header);

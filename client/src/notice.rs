@@ -61,7 +61,7 @@ impl fmt::Display for Notice {
             NoticeKind::SkipsCompacted => write!(
                 f,
                 "this call leaves out the keys that compaction has kept in {log:?}; {instead} \
-                 includes them once all nodes run release 0.10.0"
+                 includes them"
             ),
             NoticeKind::Unanswered { partitions } => write!(
                 f,

@@ -58,15 +58,14 @@ impl Client {
     /// its first 255 bytes are shown.
     ///
     /// The reports are sent in the background, and their failures affect nothing else. They need a
-    /// principal on a secured cluster, but no permission. Nodes before release 0.9.0 list nothing.
+    /// principal on a secured cluster, but no permission.
     pub fn announce(&self, kind: ServiceKind, name: &str) -> Presence {
         self.announce_with(kind, name, Vec::new)
     }
 
     /// Like [`Client::announce`]. Each report also has the result of `shortfalls`: the parts of its
     /// work that the service can't do at the moment. `quorate status` shows the first eight, and
-    /// 512 bytes of each text, and the nodes raise the alarm `service_failing`. Nodes before release
-    /// 0.10.0 ignore them.
+    /// 512 bytes of each text, and the nodes raise the alarm `service_failing`.
     pub fn announce_with(
         &self,
         kind: ServiceKind,
@@ -171,7 +170,7 @@ impl Reporter {
                         pause = REFUSED_PAUSE;
                     }
                 }
-                // The service's own calls show an outage, and older nodes don't know this call.
+                // The service's own calls show an outage.
                 Err(error) => tracing::debug!(%error, "the service's report failed"),
             }
             runtime::sleep(pause).await;

@@ -9,7 +9,7 @@ use crate::{
     bookmark::Bookmark,
     client::Client,
     consistency::Consistency,
-    errors::{Error, ErrorKind, Result},
+    errors::{Error, Result},
     feed::{Feed, StreamRequest},
     position::Position,
     read_progress::{ReadProgress, Start, readable},
@@ -90,8 +90,6 @@ impl Read {
 
     /// Starts at the first record whose [own timestamp](crate::RecordDetails::timestamp_ms) is this
     /// or a later one. A record without one has that of its batch. An archive is not searched.
-    ///
-    /// Nodes before release 0.8.0 start at the beginning of the log.
     pub fn from_record_timestamp_ms(mut self, timestamp_ms: i64) -> Self {
         self.start = Start::RecordTimestampMs(timestamp_ms);
         self
@@ -104,7 +102,7 @@ impl Read {
     }
 
     /// Also reads the records that compaction has kept below the start of a table's log. Their offsets have gaps.
-    /// It has no effect on other logs. This needs version 0.10.0.
+    /// It has no effect on other logs.
     pub fn compacted(mut self) -> Self {
         self.compacted = true;
         self
@@ -194,13 +192,6 @@ impl Read {
         let readable = readable(&header, self.compacted);
         let start = self.start.resolve(&readable, readable.start);
         let end = self.to_offset.unwrap_or(u64::MAX).min(header.next_offset);
-        // A node that sends compacted records says how far it has got among them.
-        let begins_compacted = start.is_some_and(|start| start < header.start_offset.min(end));
-        if self.compacted && begins_compacted && first.filtered_to.is_none() {
-            let why = "this node leaves out the records that compaction has kept; upgrade it to \
-                       version 0.10.0";
-            return Err(Error::of(ErrorKind::Unsupported, why).at(feed.endpoint().as_str()));
-        }
         let mut progress = ReadProgress::new(start, self.verify).compacted(self.compacted, &header);
         progress.push(first);
         Ok(Reader {

@@ -7,7 +7,7 @@ use quorate_proto::v1 as wire;
 use crate::{
     call::{Call, rpc},
     client::Client,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::Result,
     logs::{LogInfo, present},
     retry::Safety,
 };
@@ -120,7 +120,7 @@ pub struct RetentionPreview {
     /// The log, and what would be trimmed at once.
     pub retained: Retained,
     /// The further records that are past the limits, and stay only while cursors hold them. `None`
-    /// if the node runs a release before 0.10.0.
+    /// if the node has not counted them.
     pub held_records: Option<u64>,
 }
 
@@ -132,8 +132,6 @@ impl Client {
     /// # Errors
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
     /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older
-    ///   release
     pub async fn set_retention(
         &self,
         name: &str,
@@ -213,23 +211,9 @@ impl Client {
         let (answer, endpoint) = self.call(call, rpc!(set_retention, request)).await?;
         self.confirm(&request.name, &endpoint, answer.stamp.as_ref());
         let log = present(answer.log, "log")?;
-        if !dry_run {
-            understood(policy, &log)?;
-        }
         let first_kept_offset = answer.first_kept_offset;
         let held_records =
             answer.first_kept_without_holds.map(|offset| offset.saturating_sub(first_kept_offset));
         Ok(RetentionPreview { retained: Retained { log, first_kept_offset }, held_records })
     }
-}
-
-/// Nodes before 0.8.0 ignore `trim_acknowledged`. `log` is their answer to a change.
-pub(crate) fn understood(asked: Option<RetentionPolicy>, log: &LogInfo) -> Result<()> {
-    let trims = |policy: Option<RetentionPolicy>| policy.is_some_and(|p| p.trim_acknowledged);
-    if trims(asked) && !trims(RetentionPolicy::of(log)) {
-        let message = "the log has the limits, but does not trim acknowledged records: that needs \
-                       version 0.8.0 on all nodes";
-        return Err(Error::of(ErrorKind::Unsupported, message).with_effect(Effect::Applied));
-    }
-    Ok(())
 }

@@ -48,7 +48,7 @@ pub(crate) fn packings(keep_kafka_batches: bool) -> Vec<i32> {
     [wire::Packing::Zstd].into_iter().chain(kafka).map(i32::from).collect()
 }
 
-pub(crate) fn not_unpacked(first_offset: u64, error: &UnpackError) -> Error {
+fn not_unpacked(first_offset: u64, error: &UnpackError) -> Error {
     Error::corrupt(format!("the batch at offset {first_offset} can't be unpacked: {error}"))
 }
 

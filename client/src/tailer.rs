@@ -12,6 +12,7 @@ use crate::{
     consistency::Consistency,
     errors::{Error, Result},
     feed::{Feed, StreamRequest},
+    logs::present,
     position::Position,
     read_progress::{ReadProgress, Start},
     runtime::Moment,
@@ -232,14 +233,8 @@ impl Tailer {
             self.progress.push(message);
             return Ok(());
         }
-        let Some(filtered_to) = message.filtered_to else {
-            let message = match self.request.offsets_only {
-                true => "the node sends records: `offsets_only` needs version 0.8.0 on all nodes",
-                false => "the node ignored the filter: tables need version 0.8.0 on all nodes",
-            };
-            let error = Error::of(crate::ErrorKind::Unsupported, message);
-            return Err(error.at(self.feed.endpoint().as_str()));
-        };
+        let filtered_to = present(message.filtered_to, "filtered_to");
+        let filtered_to = filtered_to.map_err(|error| error.at(self.feed.endpoint().as_str()))?;
         let next = self.progress.next_offset().unwrap_or(0);
         if self.request.offsets_only {
             self.unread_end = (filtered_to > next).then_some(filtered_to);

@@ -2,5 +2,4 @@
 //!
 //! They are one program, because linking takes longer than most of them do.
 
-mod released;
 mod sdk;

@@ -81,19 +81,6 @@ class MortalCluster(Cluster):
         for process in running:
             process.wait_for_exit()
 
-    def wait_for_features(self) -> None:
-        """Waits until each node of a new cluster knows that the others have cursors and tables, too."""
-        with self.connect() as client:
-            client.create_log("first")
-            while True:
-                try:
-                    client.move_cursor("first", "cursor", "end")
-                    client.create_table("first-table", if_absent=True)
-                    break
-                except quorate.Error as error:
-                    assert error.kind == "UNSUPPORTED"
-                    time.sleep(0.05)
-
     def leader(self, log: str) -> int:
         """Returns the node that leads the group of a log."""
         with self.connect() as client:

@@ -16,6 +16,14 @@ import quorate
 from cluster import Cluster, MortalCluster, program
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Marks the tests that use a cluster, also through another fixture, before `-m` selects by marks."""
+    for item in items:
+        if isinstance(item, pytest.Function) and {"cluster", "mortal"} & set(item.fixturenames):
+            item.add_marker(pytest.mark.nodes)
+
+
 @pytest.fixture(scope="session")
 def cluster() -> Iterator[Cluster]:
     """A cluster that stays up."""

@@ -40,14 +40,7 @@ def test_records_come_back_as_they_were(client: Client, log: str) -> None:
 
 
 def test_deletions_and_copies(client: Client, log: str) -> None:
-    while True:
-        try:
-            client.append(log, ["x", quorate.Record(key="k", deleted=True)])
-            break
-        except quorate.Error as error:
-            # A cluster that has just started does not know deletions yet.
-            assert error.kind == "UNSUPPORTED"
-            time.sleep(0.05)
+    client.append(log, ["x", quorate.Record(key="k", deleted=True)])
     originals = client.read(log).collect()
     client.append(log, originals)
     copies = client.read(log, last=2).collect()

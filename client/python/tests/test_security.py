@@ -10,6 +10,7 @@ import quorate
 from cluster import CLUSTER_ID, MortalCluster
 
 
+@pytest.mark.nodes
 def test_nodes_know_their_callers(tmp_path: Path) -> None:
     cluster = MortalCluster(tmp_path)
     certificates = tmp_path / "certificates"

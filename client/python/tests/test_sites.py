@@ -11,7 +11,6 @@ from cluster import NOWHERE, Cluster, MortalCluster
 
 
 def test_a_client_follows_a_switch(cluster: Cluster, mortal: MortalCluster, tmp_path: Path) -> None:
-    mortal.wait_for_features()
     profile = tmp_path / "old.toml"
     profile.write_text(f"endpoints = {mortal.endpoints}")
     at_new = ["dr", "--no-env", "--endpoints", ",".join(cluster.endpoints), "--timeout", "1m"]

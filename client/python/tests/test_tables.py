@@ -45,7 +45,7 @@ def test_rows_come_back_at_every_level(table: Table) -> None:
     assert shown(table.get_many([b"\xff\x00", "gone", ""]).rows) == [(b"\xff\x00", b"3", 3), (b"", b"", 2)]
 
 
-def test_a_row_equals_one_with_only_the_fields_of_earlier_releases(table: Table) -> None:
+def test_a_row_equals_one_without_its_timestamp_and_time_to_live(table: Table) -> None:
     done = table.write([Record("1", key="a", record_timestamp_ms=7, ttl=3600)])
     row = table.get("a").row
     assert row is not None

@@ -54,7 +54,6 @@ def test_a_worker_does_not_recreate_its_cursor(client: Client, log: str) -> None
 
 
 def test_a_worker_waits_out_an_outage_but_closing_does_not(mortal: MortalCluster) -> None:
-    mortal.wait_for_features()
     outages: list[quorate.Error | None] = []
     with ThreadPoolExecutor() as threads, mortal.connect() as client:
         for log in "{a}in", "{a}out":

@@ -49,6 +49,7 @@ pub struct ClientBuilder {
     hedging: Option<Hedging>,
     share_reads: bool,
     pack_batches: bool,
+    allow_previous_release: bool,
     transport: Option<Arc<dyn Transport>>,
     on_waiting: Option<Listener>,
     on_notice: Option<notice::Listener>,
@@ -72,6 +73,7 @@ impl Default for ClientBuilder {
             hedging: None,
             share_reads: true,
             pack_batches: true,
+            allow_previous_release: false,
             transport: None,
             on_waiting: None,
             on_notice: None,
@@ -181,6 +183,17 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets whether the client also calls nodes of the previous release. Default: `false`, so calls fail with
+    /// [`Unsupported`](crate::ErrorKind::Unsupported) until the cluster's upgrade is finished.
+    ///
+    /// This is for the tools that carry out an upgrade. Applications must not set it, because such a node ignores
+    /// the fields that it doesn't know. A node that is older still is asked only for its status and `WhoAmI`.
+    #[must_use]
+    pub fn allow_previous_release(mut self, allow: bool) -> Self {
+        self.allow_previous_release = allow;
+        self
+    }
+
     /// Calls `listener` when something takes longer than usual: after each failed attempt that will
     /// be retried, and every few seconds while a node has not answered. Use it to tell people what
     /// the program is waiting for. The listener must not block.
@@ -256,7 +269,7 @@ impl ClientBuilder {
     }
 
     /// Uses logs with the permissions of another principal, which this program has authenticated. Its own principal
-    /// needs the action `delegate`. Releases before 0.8.0 ignore this: check with [`Client::who_am_i`].
+    /// needs the action `delegate`.
     #[must_use]
     pub fn acting_for(mut self, principal: impl Into<String>) -> Self {
         self.security.acting_for = Some(principal.into());
@@ -264,7 +277,7 @@ impl ClientBuilder {
     }
 
     /// Names the certificate by which this program has authenticated the principal of [`Self::acting_for`]. Nodes then
-    /// refuse the calls once it is revoked or has expired, and announce its expiry. Releases before 0.9.0 ignore this.
+    /// refuse the calls once it is revoked or has expired, and announce its expiry.
     #[must_use]
     pub fn acting_for_certificate(
         mut self,
@@ -326,6 +339,7 @@ impl ClientBuilder {
             zone: self.zone.clone(),
             share_reads: self.share_reads,
             pack_batches: self.pack_batches,
+            allow_previous_release: self.allow_previous_release || site.allow_previous_release,
             ..site.clone()
         }
     }
@@ -358,7 +372,8 @@ impl ClientBuilder {
         let open = self.sharing.as_ref().map(|sharing| sharing.join(self.security.tls_files()));
         let open = open.unwrap_or_default();
         let grpc = GrpcTransport::for_cluster(self.connect_timeout, security, open, configured)
-            .pack_batches(self.pack_batches);
+            .pack_batches(self.pack_batches)
+            .allow_previous_release(self.allow_previous_release);
         if !self.remembered.is_empty() {
             grpc.remember(self.remembered_cluster.as_deref())?;
         }

@@ -235,7 +235,6 @@ impl Consume {
     /// # Errors
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
     /// - [`Invalid`](crate::ErrorKind::Invalid) if the cursor has the other mode
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     /// - any error of [`Client::check_dead_letter_log`]
     pub async fn open(self) -> Result<Consumer> {
         self.open_boxed().await

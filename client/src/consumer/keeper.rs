@@ -93,7 +93,6 @@ struct Open {
     offer: Offer,
     handed: Vec<Handed>,
     progress: Progress,
-    takes_untried: bool,
     /// Of a shared cursor: what was given back because it exceeded its time limit.
     overdue: Vec<Range<u64>>,
     /// Why the claim of an ordered cursor is lost, once what is in `back` has been sent.
@@ -225,7 +224,7 @@ impl Keeper {
     }
 
     /// Keeps the claim in this answer, if there is one.
-    pub(super) fn begin(&self, claimed: &Claimed, takes_untried: bool) {
+    pub(super) fn begin(&self, claimed: &Claimed) {
         let Some(claim) = claimed.claim else { return };
         let span = |handed: &Handed| handed.to_offset.map(|to| handed.from_offset..to);
         let held: Option<Vec<Range<u64>>> = claimed.handed.iter().map(span).collect();
@@ -243,7 +242,6 @@ impl Keeper {
             offer: Offer::default(),
             handed: claimed.handed.clone(),
             progress: Progress::new(self.time_limit.is_some(), self.loops()),
-            takes_untried,
             overdue: Vec::new(),
             timed_out: None,
         };
@@ -260,11 +258,6 @@ impl Keeper {
     pub(super) fn progress(&self, claim: u64) -> Progress {
         let shared = self.with(|all| all.get(&claim).map(|open| open.progress.clone()));
         shared.unwrap_or_else(|| Progress::new(false, Loops::Whole))
-    }
-
-    /// Whether the cluster that has granted this claim would refuse [`Back::untried`].
-    pub(super) fn refuses_untried(&self, claim: u64) -> bool {
-        self.with(|all| all.get(&claim).is_some_and(|open| !open.takes_untried))
     }
 
     /// Removes a claim that is lost. False if it had ended before.

@@ -44,7 +44,7 @@ use self::{
 };
 use crate::{
     cursors::Missed,
-    errors::{Error, ErrorKind, Result},
+    errors::Result,
     position::ProducerId,
     runtime,
     stored::{ReadBatch, ReadRecord},
@@ -313,8 +313,7 @@ impl Consumer {
     /// Like [`Self::give_back`], but this delivery does not count as an attempt. For a job that can't run yet.
     ///
     /// # Errors
-    /// - [`Invalid`](ErrorKind::Invalid) if the delay is above [`MAX_DELAY`]
-    /// - [`Unsupported`](ErrorKind::Unsupported) if the cluster is below format level 15
+    /// [`Invalid`](crate::ErrorKind::Invalid) if the delay is above [`MAX_DELAY`].
     pub fn postpone(
         &mut self,
         delivery: &Delivery,
@@ -322,11 +321,6 @@ impl Consumer {
         delay: Duration,
     ) -> Result<()> {
         retry_delay::check(delay)?;
-        if self.keeper(delivery).refuses_untried(delivery.claim) {
-            let why = "postponing needs format level 15; nothing was changed. Finish the upgrade to 0.10.0, \
-                       or give the records back";
-            return Err(Error::of(ErrorKind::Unsupported, why));
-        }
         self.back(delivery, Back { span: offsets, delay, untried: true });
         Ok(())
     }

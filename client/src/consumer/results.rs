@@ -67,8 +67,7 @@ impl Consumer {
             let is_incomplete = keeper.is_overdue(claim, &kept)
                 || !delivery.ordered && delivery.progress.has_surprised(&delivery.batch.offsets());
             if is_incomplete {
-                let untried = !keeper.refuses_untried(claim);
-                keeper.back(claim, Back { span: kept, delay: Duration::ZERO, untried });
+                keeper.back(claim, Back { span: kept, delay: Duration::ZERO, untried: true });
                 let message = "nothing was appended: some of these records have gone to other workers, \
                                so all come again";
                 return Err(Error::of(ErrorKind::ClaimLost, message));

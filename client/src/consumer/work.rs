@@ -78,7 +78,7 @@ impl Claimant {
         self.claiming = claimed.as_ref().is_err_and(|error| error.effect() != Effect::None);
         let (claimed, notes) = claimed?;
         self.keeper.outage.note(None);
-        self.keeper.begin(&claimed, notes.takes_untried);
+        self.keeper.begin(&claimed);
         if notes.skips_compacted && self.settings.is_topic {
             client.shared.notices.give(log, "consume", NoticeKind::SkipsCompacted);
         }

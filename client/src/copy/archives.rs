@@ -37,7 +37,6 @@ impl Client {
     ///
     /// # Errors
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) without `configure` on the patterns
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node runs an older release
     pub async fn hold_new_logs(&self, request: HoldNewLogsRequest) -> Result<()> {
         let route = super::route_to(request.group);
         let call = Call::write("HoldNewLogs", &route, Safety::Repeatable);
@@ -50,7 +49,6 @@ impl Client {
     /// # Errors
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) unless the caller may export the patterns,
     ///   and for the rules, read the audit log
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) if the node runs an older release
     pub async fn inspect_for_archive(&self, request: InspectRequest) -> Result<InspectResponse> {
         let any = Consistency::eventual();
         let call = Call::read("Inspect", AUDIT_LOG, &any);

@@ -7,13 +7,12 @@ use prost::Message;
 use quorate_proto::{copy::v1::CopyResponse, v1::StoredBatch};
 use tokio::sync::mpsc;
 
-use super::{CopyRequest, MAX_REQUEST_BYTES, expiry, export::answer, large, schedules};
+use super::{CopyRequest, MAX_REQUEST_BYTES, export::answer};
 use crate::{
     call::Call,
     client::Client,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::{Effect, Error, Result},
     retry::Safety,
-    stored::not_unpacked,
     transport::{Answers, Endpoint, Transport},
 };
 
@@ -27,7 +26,7 @@ const SILENCE: Duration = Duration::from_secs(5);
 /// Writes copies of the logs of one group, from [`Client::copier`]. Requests take effect in order. After an error,
 /// use a new one: some of the earlier requests may not have taken effect, and all may be repeated.
 ///
-/// Packed batches are passed on, or unpacked for a node that has not reported that it accepts them.
+/// Packed batches are passed on as they are.
 pub struct Copier {
     client: Client,
     stream: Option<Stream>,
@@ -36,17 +35,10 @@ pub struct Copier {
     /// The first log that was sent. The group's leader is remembered under its name.
     route: Option<String>,
     log_index: u64,
-    /// A table with a time to live that was sent. From then on, each stream begins with a check.
-    expiring: Option<String>,
-    /// The same for a schedule.
-    schedule: Option<String>,
-    /// The node of the latest stream, if it accepted packed batches.
-    accepting: Option<Endpoint>,
 }
 
 struct Stream {
     to: Endpoint,
-    accepts_packed: bool,
     requests: mpsc::UnboundedSender<CopyRequest>,
     /// Only for `Sync`: it is never locked.
     answers: tokio::sync::Mutex<Answers<CopyResponse>>,
@@ -63,17 +55,14 @@ impl Stream {
         let (requests, receiver) = mpsc::unbounded_channel();
         requests.send(first).expect("the receiver is here");
         let mut answers = transport.copy(&to, receiver, timeout).await?;
-        let CopyResponse { log_index, accepts_packed } =
+        let CopyResponse { log_index, .. } =
             answer(transport, &mut answers, &to, timeout, Effect::Unknown).await?;
-        Ok((Self { to, accepts_packed, requests, answers: answers.into() }, log_index))
+        Ok((Self { to, requests, answers: answers.into() }, log_index))
     }
 
-    fn send(&self, request: &CopyRequest) -> Result<()> {
-        let request =
-            if self.accepts_packed { request.clone() } else { unpacked(request.clone())? };
+    fn send(&self, request: &CopyRequest) {
         // If the stream has ended, the next answer says why.
-        let _ended = self.requests.send(request);
-        Ok(())
+        let _ended = self.requests.send(request.clone());
     }
 }
 
@@ -83,30 +72,12 @@ fn batches(request: &CopyRequest) -> impl Iterator<Item = &StoredBatch> {
     request.logs.iter().flat_map(|log| &log.batches).chain(mirrored.flat_map(|log| &log.batches))
 }
 
-fn unpacked(mut request: CopyRequest) -> Result<CopyRequest> {
-    let restored = request.logs.iter_mut().flat_map(|log| &mut log.batches);
-    let mirrored = request.mirror.iter_mut().flat_map(|mirror| &mut mirror.logs);
-    for batch in restored.chain(mirrored.flat_map(|log| &mut log.batches)) {
-        batch.unpack().map_err(|error| not_unpacked(batch.first_offset, &error))?;
-    }
-    Ok(request)
-}
-
 impl Client {
     /// A writer of copies for the logs of one group.
     #[must_use]
     pub fn copier(&self) -> Copier {
         let (client, pending) = (self.clone(), VecDeque::new());
-        Copier {
-            client,
-            stream: None,
-            pending,
-            route: None,
-            log_index: 0,
-            expiring: None,
-            schedule: None,
-            accepting: None,
-        }
+        Copier { client, stream: None, pending, route: None, log_index: 0 }
     }
 }
 
@@ -127,20 +98,8 @@ impl Copier {
             let why = format!("the request has {bytes} bytes, and at most {MAX_REQUEST_BYTES}");
             return Err(Error::over_limit("copy_bytes", MAX_REQUEST_BYTES as u64, why));
         }
-        if self.expiring.is_none()
-            && let Some(table) = expiry::table_with_ttl(&request)
-        {
-            self.flush().await?;
-            self.expiring = Some(table.clone());
-        }
-        if self.schedule.is_none()
-            && let Some(schedule) = schedules::first_in(&request)
-        {
-            self.flush().await?;
-            self.schedule = Some(schedule.clone());
-        }
         if let Some(stream) = &self.stream {
-            stream.send(&request)?;
+            stream.send(&request);
         }
         self.pending.push_back((request, bytes));
         while self.stream.is_none()
@@ -171,15 +130,8 @@ impl Copier {
         self.log_index
     }
 
-    async fn settle_oldest(&mut self) -> Result<()> {
-        let Err(refusal) = self.receive_oldest().await else { return Ok(()) };
-        // A refusal ends the stream, so it can arrive in place of the answer to an earlier request.
-        let unanswered: Vec<_> = self.pending.iter().map(|(request, _)| request).collect();
-        Err(large::explain(&self.client, refusal, &unanswered).await)
-    }
-
     /// Gets the answer to the oldest request, on a new stream if necessary.
-    fn receive_oldest(&mut self) -> BoxFuture<'_, Result<()>> {
+    fn settle_oldest(&mut self) -> BoxFuture<'_, Result<()>> {
         Box::pin(async move {
             if let Some(mut stream) = self.stream.take() {
                 let transport = &*self.client.shared.transport;
@@ -198,39 +150,15 @@ impl Copier {
             let (oldest, _) = self.pending.front().expect("a request is unanswered");
             let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout| {
                 let oldest = oldest.clone();
-                let expiring = self.expiring.clone();
-                let schedule = self.schedule.clone();
-                let try_packed = self.accepting.as_ref() == Some(&to)
-                    && batches(&oldest).any(|batch| batch.packed.is_some());
-                async move {
-                    if let Some(table) = &expiring {
-                        expiry::check_support(&*transport, &to, table, timeout).await?;
-                    }
-                    if let Some(schedule) = &schedule {
-                        schedules::check_support(&*transport, &to, schedule, timeout).await?;
-                    }
-                    if try_packed {
-                        match Stream::open(&*transport, to.clone(), oldest.clone(), timeout).await {
-                            // An older release may have replaced the node, and sees empty batches.
-                            Err(error)
-                                if matches!(
-                                    error.kind(),
-                                    ErrorKind::Invalid | ErrorKind::Corrupt
-                                ) => {}
-                            opened => return opened,
-                        }
-                    }
-                    Stream::open(&*transport, to, unpacked(oldest)?, timeout).await
-                }
+                async move { Stream::open(&*transport, to, oldest, timeout).await }
             };
             let route = self.route.as_deref().expect("a request was sent");
             let call = Call::write("Copy", route, Safety::Repeatable);
             let ((stream, log_index), _) = self.client.call(call, attempt).await?;
             self.log_index = self.log_index.max(log_index);
             self.pending.pop_front();
-            self.accepting = stream.accepts_packed.then(|| stream.to.clone());
             for (request, _) in &self.pending {
-                stream.send(request)?;
+                stream.send(request);
             }
             self.stream = Some(stream);
             Ok(())

@@ -59,7 +59,6 @@ impl Client {
     ///
     /// # Errors
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) unless the caller may read all that the patterns match
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     pub async fn export(&self, open: Open, known: Vec<KnownLog>) -> Result<Export> {
         let (route, any) = (super::route_to(open.group), Consistency::eventual());
         let attempt = |transport: std::sync::Arc<dyn Transport>, to: Endpoint, timeout| {
@@ -111,7 +110,7 @@ impl Export {
     /// Asks about single logs, and returns the answers in the same order. No cut may be under way.
     ///
     /// # Errors
-    /// Those of [`Self::next`]; [`Invalid`](crate::ErrorKind::Invalid) from a release before 0.9.0.
+    /// The same as [`Self::next`].
     pub async fn probe(&mut self, logs: &[LogProbe]) -> Result<Vec<ProbedLog>> {
         let mut answers = Vec::new();
         for some in logs.chunks(PROBED_AT_ONCE) {

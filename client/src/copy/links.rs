@@ -24,7 +24,6 @@ impl Client {
     /// # Errors
     /// - [`Conflict`](crate::ErrorKind::Conflict) if the change doesn't fit the link's state
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) without `replicate` on the link's patterns
-    /// - [`Unsupported`](crate::ErrorKind::Unsupported) while a node of the cluster runs an older release
     pub async fn change_link(
         &self,
         group: u32,
@@ -49,7 +48,7 @@ impl Client {
     /// names them in `missing_groups`.
     ///
     /// # Errors
-    /// No node answers, or a group is unavailable and the nodes run a release before 0.9.0.
+    /// No node answers.
     pub async fn list_available_links(&self, linearizable: bool) -> Result<ListLinksResponse> {
         self.links(ListLinksRequest { linearizable, allow_partial: true }).await
     }

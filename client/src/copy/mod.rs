@@ -5,11 +5,8 @@ mod archives;
 mod copier;
 #[cfg(test)]
 mod copier_tests;
-mod expiry;
 mod export;
-mod large;
 mod links;
-mod schedules;
 
 pub use quorate_proto::{
     admin::v1::{LinkContact, LinkNotice, LinkRole, LinkStatus, RunnerStatus},
@@ -27,7 +24,7 @@ pub use quorate_proto::{
 };
 use quorate_proto::{copy::v1::SetArchiveReadsRequest, v1::StoredBatch};
 
-pub use self::{copier::Copier, export::Export, large::LargeRecord};
+pub use self::{copier::Copier, export::Export};
 use crate::{
     call::{Call, rpc},
     client::Client,
@@ -37,8 +34,7 @@ use crate::{
     stored::ReadBatch,
 };
 
-/// The largest [`CopyRequest`], encoded with plain batches. About 1 MiB is the fastest size, and nodes before
-/// release 0.10.0 accept at most 4,352 KiB.
+/// The largest [`CopyRequest`], encoded with plain batches. About 1 MiB is the fastest size.
 pub const MAX_REQUEST_BYTES: usize = quorate_packing::MAX_LARGE_BATCH_BYTES + 256 * 1024;
 
 /// The highest format level whose fields this release passes on in a copy.

@@ -1,6 +1,4 @@
-//! Listing the cursors of many logs. `fallback` does it for nodes that lack the call.
-
-mod fallback;
+//! Listing the cursors of many logs.
 
 use std::time::Duration;
 
@@ -11,7 +9,7 @@ use quorate_proto::{cursor_pages, v1 as wire};
 use crate::{
     client::Client,
     consistency::Consistency,
-    errors::{Error, ErrorKind, Result},
+    errors::{Error, Result},
     listing::{ListRequest, Token},
     sites::Page,
     transport::{Endpoint, Transport},
@@ -104,7 +102,7 @@ pub struct CursorsPage {
 
 impl Client {
     /// Lists the cursors of many logs, one page at a time. It leaves out the logs that the caller
-    /// may not view. With nodes before release 0.10.0, it takes a call for each log.
+    /// may not view.
     ///
     /// ```no_run
     /// # use quorate_client::{Client, CursorQuery};
@@ -147,13 +145,8 @@ impl Client {
             request.consistency = Some(query.consistency.to_wire());
             request.skip_groups.extend(&token.missing_groups);
             request.check().map_err(Error::invalid)?;
-            let page = match self.page_of_sites(&request, &query.consistency).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => {
-                    fallback::page(self, &request, &query.consistency).await?
-                }
-                page => page?,
-            };
-            let Page { answer, lacks_first_site } = page;
+            let Page { answer, lacks_first_site } =
+                self.page_of_sites(&request, &query.consistency).await?;
             let wire::ListCursorsResponse { cursors, next_page, missing_groups, .. } = answer;
             let next =
                 token.followed_by(Token { of_node: next_page, missing_groups, lacks_first_site });

@@ -7,10 +7,7 @@ use quorate_proto::{cluster::WRONG_CLUSTER, v1 as wire};
 use quorate_tls::failure::ConnectionFailure;
 use tonic::{Code, Status};
 
-use super::{
-    ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Inner, Leader,
-    released::{archive_failure_in, with_advice_on_size},
-};
+use super::{ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Inner, Leader};
 
 /// Type URL of the detail inside `google.rpc.Status`.
 pub(super) const DETAIL_TYPE: &str = "type.googleapis.com/quorate.v1.ErrorDetail";
@@ -43,7 +40,7 @@ impl Error {
             stamp: detail.stamp,
             header: detail.header,
             from_node: true,
-            ..*Self::new(kind, detail.retryable, effect, with_advice_on_size(detail.message)).0
+            ..*Self::new(kind, detail.retryable, effect, detail.message).0
         }))
     }
 
@@ -78,7 +75,7 @@ impl Error {
             Code::Unauthenticated | Code::PermissionDenied => Self::invalid(message),
             // A message was larger than its receiver accepts, and would be so again. It may have
             // been the answer to a write.
-            Code::OutOfRange => Self::invalid(with_advice_on_size(message)).with_effect(effect),
+            Code::OutOfRange => Self::invalid(message).with_effect(effect),
             // A timer of this client or of something in between. tonic reports its own as
             // CANCELLED.
             Code::DeadlineExceeded | Code::Cancelled => Self::deadline(effect, message),
@@ -94,7 +91,7 @@ impl Error {
 
 fn archive_failure(detail: &wire::ErrorDetail) -> Option<ArchiveFailure> {
     match ArchiveFailure::try_from(detail.archive_failure) {
-        Ok(ArchiveFailure::Unspecified) => archive_failure_in(&detail.message),
+        Ok(ArchiveFailure::Unspecified) => None,
         Ok(failure) => Some(failure),
         // A newer release may tell more causes apart.
         Err(_) => Some(ArchiveFailure::Unreadable),

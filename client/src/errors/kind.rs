@@ -35,7 +35,7 @@ pub enum ErrorKind {
     /// The log does not know the producer, and the sequence is above 0. Either the producer is new,
     /// or the log has forgotten it.
     ProducerUnknown,
-    /// The log remembers as many producers as it can. Only while nodes run release 0.1.0.
+    /// The log remembers as many producers as it can. No supported release sends it.
     TooManyProducers,
     /// The offset was trimmed. [`Error::start_offset`](super::Error::start_offset) is the first one
     /// that can be read.
@@ -64,7 +64,7 @@ pub enum ErrorKind {
     ShuttingDown,
     /// A node or this client found damaged data and did not return it.
     Corrupt,
-    /// The node does not support this, perhaps because it runs an older release.
+    /// The node does not support this, or the cluster's upgrade is not finished.
     Unsupported,
     /// An internal error of a node or of this client.
     Internal,

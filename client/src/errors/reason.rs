@@ -48,9 +48,7 @@ impl ErrorReason {
     /// `None` also for a reason that a newer release has added.
     pub(super) fn from_wire(detail: &wire::ErrorDetail) -> Option<Self> {
         Some(match wire::ErrorReason::try_from(detail.reason).ok()? {
-            wire::ErrorReason::Unspecified => {
-                super::released::reason_in(detail.kind(), &detail.message)?
-            }
+            wire::ErrorReason::Unspecified => return None,
             wire::ErrorReason::MalformedBatch => Self::MalformedBatch,
             wire::ErrorReason::MissingKey => Self::MissingKey,
             wire::ErrorReason::ExpiredToken => Self::ExpiredToken,

@@ -19,7 +19,7 @@ use crate::{
 
 const CURSOR: &str = "lock";
 
-/// The pause between two attempts. From format level 15 on, an attempt on a taken lock is only a read.
+/// The pause between two attempts. An attempt on a taken lock is only a read.
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(250);
 
 /// The cursor's state from the grant of a token until the release. Unlike the claim, it is copied
@@ -240,31 +240,15 @@ impl LockRequest {
         Ok(LockAttempt::Held(Box::new(lock)))
     }
 
-    /// Creates the log if it is missing. If a restore, a failover or a move of the cursor has
-    /// dropped a claim, its holder may still work. Then this claims the lock for one of its leases.
-    ///
-    /// Only groups below format level 15 need that claim; later ones make it themselves, and refuse
-    /// this one. A lock's permissions don't allow asking for the level.
+    /// Creates the log if it is missing.
     async fn prepare(&self) -> Result<()> {
-        let cursor = match self.client.cursor(&self.log, CURSOR).await {
-            Ok(cursor) => cursor,
+        match self.client.cursor(&self.log, CURSOR).await {
             Err(error) if error.kind() == ErrorKind::LogNotFound => {
-                return self.client.create_log(&self.log, true).await.map(drop);
+                self.client.create_log(&self.log, true).await.map(drop)
             }
-            Err(error) if error.kind() == ErrorKind::CursorNotFound => return Ok(()),
-            Err(error) => return Err(error),
-        };
-        if cursor.claims.is_empty()
-            && let Some(dropped) = Holding::parse(&cursor.state)
-        {
-            let stand_in = ClaimOptions {
-                worker: format!("the holder of token {}", dropped.token),
-                lease: Duration::from_millis(dropped.lease_ms),
-                ..ClaimOptions::default()
-            };
-            self.client.claim(&self.log, CURSOR, &stand_in).await?;
+            Err(error) if error.kind() != ErrorKind::CursorNotFound => Err(error),
+            _ => Ok(()),
         }
-        Ok(())
     }
 }
 

@@ -10,7 +10,7 @@
 //! sealed   = Protobuf message | CRC32C u32
 //! ```
 //!
-//! The files of `aside` and `origin` are sealed. They are optional, and release 0.8.0 ignores them.
+//! The files of `aside` and `origin` are sealed. They are optional: an outbox of release 0.8.0 has neither.
 
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;

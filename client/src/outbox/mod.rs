@@ -151,6 +151,12 @@ impl OutboxBuilder {
         });
         Ok(outbox)
     }
+
+    /// For simulations: uses no threads, and does not sync.
+    #[doc(hidden)]
+    pub fn simulated(self) -> Self {
+        Self { simulated: true, ..self }
+    }
 }
 
 #[cfg(feature = "planted")]
@@ -167,11 +173,6 @@ impl OutboxBuilder {
     /// Switches a fault on for this outbox.
     pub fn planted(self, fault: &str) -> Self {
         Self { planted: Some(fault.to_owned()), ..self }
-    }
-
-    /// For simulations: uses no threads, and does not sync.
-    pub fn simulated(self) -> Self {
-        Self { simulated: true, ..self }
     }
 
     fn is_planted(&self, fault: &str) -> bool {

@@ -51,18 +51,6 @@ impl Refusal {
         }
     }
 
-    /// Whether the log would be too full for these records even if it were empty.
-    fn never_fits(&self, records: &[(u64, Batch)]) -> bool {
-        if self.error.reason().is_some() || self.error.kind() != ErrorKind::LogFull {
-            return self.error.never_fits();
-        }
-        // Releases before 0.10.0 give no reason.
-        let Some(retention) = &self.log.retention else { return false };
-        let bytes: usize = records.iter().map(|(_, batch)| batch.bytes().len()).sum();
-        let exceeds = |size: usize, max: Option<u64>| max.is_some_and(|max| size as u64 > max);
-        exceeds(bytes, retention.max_bytes) || exceeds(records.len(), retention.max_records)
-    }
-
     /// Those of the batch's numbered `records` that are to be set aside.
     pub fn culprits(&self, records: &[(u64, Batch)]) -> Vec<AsideRecord> {
         let defect = records.iter().find_map(|(_, batch)| self.defect(batch));
@@ -72,7 +60,7 @@ impl Refusal {
         let for_others = match defect {
             Some(_) if self.split => None,
             Some(defect) => Some(format!("a record of its batch was refused: {defect}")),
-            None => (self.skip || is_malformed || self.never_fits(records))
+            None => (self.skip || is_malformed || self.error.never_fits())
                 .then(|| self.error.message().to_owned()),
         };
         let culprit = |(number, batch): &(u64, Batch)| {

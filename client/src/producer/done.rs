@@ -40,8 +40,7 @@ impl Client {
     /// repeated: the log could append a retry as new records.
     ///
     /// # Errors
-    /// [`Unsupported`](crate::ErrorKind::Unsupported) if a node runs an older release. The log then
-    /// forgets the producer after a day.
+    /// The log's leader does not answer. The log then forgets the producer after a day.
     pub async fn end_producer(
         &self,
         log: &str,

@@ -32,7 +32,6 @@ impl Schedule {
     /// # Errors
     /// - [`LogNotFound`](ErrorKind::LogNotFound)
     /// - [`Invalid`](ErrorKind::Invalid) if the log is a table, compacted or fenced, or if the id is empty
-    /// - [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.10.0
     /// - those of [`Write::commit`](crate::table::Write::commit)
     pub async fn append(
         &self,

@@ -6,6 +6,7 @@ use super::Schedule;
 use crate::{
     Attributes, Consistency, LogInfo, LogOptions,
     errors::{Error, ErrorKind, Result},
+    logs::present,
     table::Table,
     topic::{Topic, TopicError, log_name},
 };
@@ -98,17 +99,6 @@ impl Schedule {
             )),
             _ => error,
         })?;
-        if let Some(table) = self.pinned(&created.log) {
-            return Ok(table);
-        }
-        // An older node has ignored the flag, and its table would be in the way after the upgrade.
-        let mut message =
-            "nothing was scheduled, because that needs version 0.10.0 on all nodes".to_owned();
-        if created.created
-            && let Err(error) = self.client.delete_log(&name, Some(created.log.incarnation)).await
-        {
-            message += &format!(". Delete the empty table {name:?} ({})", error.message());
-        }
-        Err(Error::of(ErrorKind::Unsupported, message))
+        present(self.pinned(&created.log), "schedule")
     }
 }

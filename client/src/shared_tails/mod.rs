@@ -31,7 +31,7 @@ use crate::{
     transport::{Endpoint, Transport},
 };
 
-/// A node that has refused the stream is asked again after this time, because it may have been upgraded.
+/// A node that has refused the stream is asked again after this time, because the reason may have passed.
 const ASK_AGAIN: Duration = Duration::from_secs(60);
 
 /// A larger request gets a call of its own, so that it can't make the node end the stream.
@@ -50,7 +50,7 @@ pub(crate) struct SharedTails {
 struct NodeStream {
     commands: mpsc::UnboundedSender<Command>,
     last_tag: u64,
-    /// When the node refused the stream as a whole, as releases before 0.9.0 do.
+    /// When the node refused the stream as a whole.
     refused: Arc<OnceLock<Instant>>,
 }
 

@@ -18,7 +18,7 @@ use quorate_proto::{
 use crate::runtime::Instant;
 
 /// A link counts as deleted when none of a site's nodes has reported it for this long. One node may
-/// omit it because it is behind, or runs an earlier release.
+/// omit it because it is behind.
 const DELETED_AFTER: Duration = Duration::from_secs(3);
 
 /// The latest state of a link at one site.

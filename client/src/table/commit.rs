@@ -13,9 +13,8 @@ use crate::{
     append::{AckLevel, Appended, Receipt, count_copy},
     call::Call,
     client::Client,
-    consistency::Consistency,
     cursors::Acknowledgement,
-    errors::{Effect, Error, ErrorKind, Result, of_older_node},
+    errors::{Effect, ErrorKind, Result},
     retry::Safety,
     session::Session,
     transport::{Endpoint, Transport},
@@ -60,7 +59,6 @@ impl Client {
         parts: &[Part],
         step: Step<'_>,
     ) -> Result<(Vec<Appended>, Receipt)> {
-        self.check_support(parts).await?;
         let sent = match step {
             Step::ExactlyOnce => {
                 let sent = self.send_exactly_once(parts).await;
@@ -73,7 +71,7 @@ impl Client {
                 self.append_parts(on_wire(parts), acknowledgements, receipt, &copies).await
             }
         };
-        let (all, receipt) = sent.map_err(|error| of_older_node(error, &on_wire(parts)))?;
+        let (all, receipt) = sent?;
         for (part, appended) in parts.iter().zip(&all) {
             if let Some(session) = &part.session {
                 session.observe(&part.wire.log, appended);
@@ -155,42 +153,6 @@ impl Client {
         let step = Step::With { acknowledgements, receipt: true };
         let written = self.commit_writes(writes, step).await?;
         Ok((written.appended, written.receipt))
-    }
-
-    /// Nodes before 0.8.0 would ignore the conditions of a write and append it. So a client looks
-    /// up the log first, until it has seen a table in the cluster.
-    async fn check_support(&self, parts: &[Part]) -> Result<()> {
-        let needs_table = |part: &&wire::AppendPart| {
-            part.conditions.as_ref().is_some_and(|it| it.table || !it.keys.is_empty())
-        };
-        match parts.iter().map(|part| &part.wire).find(needs_table) {
-            Some(part) if !self.shared.has_seen_table.load(Ordering::Relaxed) => {
-                Box::pin(self.find_table(&part.log)).await
-            }
-            _ => Ok(()),
-        }
-    }
-
-    async fn find_table(&self, log: &str) -> Result<()> {
-        // A mirror that is cut off answers only this read. A replica that is behind may miss the table.
-        let any = self.describe_log(log, &Consistency::eventual()).await;
-        let info = match any {
-            Ok((info, _)) if info.table.is_some() => info,
-            Err(error) if error.kind() != ErrorKind::LogNotFound => return Err(error),
-            _ => self.describe_log(log, &Consistency::linearizable()).await?.0,
-        };
-        if info.table.is_none() {
-            return Err(Error::invalid(format!("log {log:?} is not a table; nothing was written")));
-        }
-        self.saw_table();
-        Ok(())
-    }
-
-    pub(super) fn saw_table(&self) {
-        // Gets call this from many threads, and a load costs them less than a store.
-        if !self.shared.has_seen_table.load(Ordering::Relaxed) {
-            self.shared.has_seen_table.store(true, Ordering::Relaxed);
-        }
     }
 
     /// `copies` counts the attempts that may have reached the table.

@@ -9,7 +9,7 @@ use crate::{
     call::{Call, rpc},
     client::Client,
     consistency::Level,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::Result,
     logs::{CreatedLog, LogInfo, LogOptions, present},
     retention::RetentionPolicy,
     retry::Safety,
@@ -19,7 +19,7 @@ use crate::{
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TableLimits {
     /// A write that would make the rows grow past this size is refused with
-    /// [`TableFull`](ErrorKind::TableFull). `None`: no limit.
+    /// [`TableFull`](crate::ErrorKind::TableFull). `None`: no limit.
     pub max_bytes: Option<u64>,
     /// How long deletions are remembered after they were trimmed, for
     /// [`Scan::from_offset`](super::Scan::from_offset).
@@ -68,11 +68,9 @@ impl Client {
     /// Creates a table. A table that exists already keeps its own settings.
     ///
     /// # Errors
-    /// - [`LogExists`](ErrorKind::LogExists) if the name is taken; with `if_absent`, only if it is
+    /// - [`LogExists`](crate::ErrorKind::LogExists) if the name is taken; with `if_absent`, only if it is
     ///   taken by a log that is not a table
-    /// - [`Invalid`](ErrorKind::Invalid) if the name or a limit is not valid
-    /// - [`Unsupported`](ErrorKind::Unsupported) while a node of the cluster runs an older release;
-    ///   with [`Effect::Applied`], that node has created a plain log instead
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if the name or a limit is not valid
     pub async fn create_table(&self, name: &str, options: &TableOptions) -> Result<CreatedLog> {
         self.create_table_with_attributes(name, options, &Attributes::new()).await
     }
@@ -100,29 +98,16 @@ impl Client {
         let TableOptions { if_absent, read_level, retention, limits } = *options;
         let log = LogOptions { if_absent, read_level, retention: None };
         let limits = Some(wire::TableLimits { default_ttl_ms, ..limits.to_wire() });
-        let created = self.create(name, &log, retention.as_ref(), limits, attributes).await?;
-        if created.log.table.is_some() {
-            self.saw_table();
-            return Ok(created);
-        }
-        let (effect, found) = match created.created {
-            true => (Effect::Applied, "was created as a plain log"),
-            false => (Effect::None, "exists as a plain log"),
-        };
-        let message = format!(
-            "{name:?} {found}, because tables need version 0.8.0 on all nodes; upgrade them, \
-             and create the table under another name"
-        );
-        Err(Error::of(ErrorKind::Unsupported, message).with_effect(effect))
+        self.create(name, &log, retention.as_ref(), limits, attributes).await
     }
 
     /// Replaces a table's limits, and keeps its default time to live.
     /// If `incarnation` is given, only that incarnation is changed.
     ///
     /// # Errors
-    /// - [`LogNotFound`](ErrorKind::LogNotFound)
-    /// - [`LogRecreated`](ErrorKind::LogRecreated) if the table has another incarnation
-    /// - [`Invalid`](ErrorKind::Invalid) if the log is not a table, or if a limit is not valid
+    /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the table has another incarnation
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if the log is not a table, or if a limit is not valid
     pub async fn set_table_limits(
         &self,
         name: &str,

@@ -10,7 +10,7 @@ use crate::{
     attributes::Attributes,
     client::Client,
     consistency::Consistency,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::{Error, Result},
     logs::{CreatedLog, LogInfo},
 };
 
@@ -22,21 +22,12 @@ pub(super) fn ttl_ms(ttl: Duration) -> Result<u64> {
     }
 }
 
-fn not_set(name: &str, what: &str) -> Error {
-    let message = format!(
-        "table {name:?} {what} a default time to live, because that needs version 0.9.0 on all \
-         nodes; upgrade them, and then set it"
-    );
-    Error::of(ErrorKind::Unsupported, message)
-}
-
 impl Table {
     /// Sets the value of a key that expires after `ttl`, unless it is written again. The cluster
     /// then deletes the row, usually within a second; until then, reads and conditions see it.
     ///
     /// # Errors
-    /// The same as [`Write::commit`](super::Write::commit). It is refused if `ttl` is zero, and
-    /// until all nodes run version 0.9.0.
+    /// The same as [`Write::commit`](super::Write::commit). It is refused if `ttl` is zero.
     pub async fn put_with_ttl(
         &self,
         key: impl Into<Bytes>,
@@ -59,20 +50,14 @@ impl Client {
         options: &TableOptions,
         ttl: Duration,
     ) -> Result<CreatedLog> {
-        let wanted = Some(ttl_ms(ttl)?);
-        let created = self.create_any_table(name, options, &Attributes::new(), wanted).await?;
-        if created.created && created.log.default_ttl_ms() != wanted {
-            return Err(not_set(name, "was created without").with_effect(Effect::Applied));
-        }
-        Ok(created)
+        self.create_any_table(name, options, &Attributes::new(), Some(ttl_ms(ttl)?)).await
     }
 
     /// Sets or removes a table's default time to live. It applies to existing rows too: those that
     /// are older, and have no time to live of their own, are deleted at once.
     ///
     /// # Errors
-    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`], and
-    /// [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.9.0.
+    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`].
     pub async fn set_default_ttl(
         &self,
         name: &str,
@@ -85,28 +70,23 @@ impl Client {
         let limits = limits.map(TableLimits::from).unwrap_or_default();
         let incarnation = incarnation.or(Some(log.incarnation));
         let change = wanted.or(log.default_ttl_ms().map(|_| 0));
-        let log = self.send_table_limits(name, &limits, change, incarnation).await?;
-        if wanted.is_some() && log.default_ttl_ms() != wanted {
-            return Err(not_set(name, "did not get"));
-        }
-        Ok(log)
+        self.send_table_limits(name, &limits, change, incarnation).await
     }
 
     /// Turns the expiry of a table's rows on or off. A restore leaves it off. Rows go on aging meanwhile,
     /// so turning it on deletes those whose time has passed.
     ///
     /// # Errors
-    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`], and
-    /// [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.10.0.
+    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`].
     pub async fn set_expiry(
         &self,
         name: &str,
         on: bool,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        let is_set = |log: &LogInfo| log.table.is_some_and(|table| table.expiry_off != on);
         let (log, _) = self.describe_log(name, &Consistency::linearizable()).await?;
-        if is_set(&log) && incarnation.is_none_or(|asked| asked == log.incarnation) {
+        let is_set = log.table.is_some_and(|table| table.expiry_off != on);
+        if is_set && incarnation.is_none_or(|asked| asked == log.incarnation) {
             return Ok(log);
         }
         let request = quorate_proto::v1::SetTableLimitsRequest {
@@ -116,18 +96,6 @@ impl Client {
             cleanup: None,
             expiry: Some(on),
         };
-        // An older node takes this for a change of the limits, which it refuses during a restore.
-        match self.change_table(name, request).await {
-            Ok(changed) if is_set(&changed) => Ok(changed),
-            Err(error) if error.kind() != ErrorKind::ReadOnly || log.copying.is_empty() => {
-                Err(error)
-            }
-            _ => Err(Error::of(
-                ErrorKind::Unsupported,
-                format!(
-                    "the rows of {name:?} still expire: turning that off needs version 0.10.0 on all nodes"
-                ),
-            )),
-        }
+        self.change_table(name, request).await
     }
 }

@@ -9,7 +9,7 @@ use quorate_proto::v1::{self as wire, ReadHeader};
 use super::{Row, Table};
 use crate::{
     bookmark::Bookmark,
-    call::{Call, read_rpc},
+    call::{Call, rpc},
     consistency::Consistency,
     errors::Result,
     logs::present,
@@ -191,11 +191,10 @@ impl Table {
             loop {
                 request.consistency = Some(reading.required().to_wire());
                 let call = Call::read("GetKeys", log, reading.required());
-                let answer = client.call_unboxed(call, read_rpc!(get_keys, request)).await;
+                let answer = client.call_unboxed(call, rpc!(get_keys, request)).await;
                 match answer {
                     Ok((answer, endpoint)) => {
                         let header = present(answer.header, "header")?;
-                        client.saw_table();
                         client.learn(log, &endpoint, &header);
                         client.learn_level(log, reading.required(), &header);
                         reading.answered(&header);

@@ -128,8 +128,8 @@ impl Table {
         }
     }
 
-    /// Asks with each get and write whether the table is a topic. Nodes before version 0.10.0 don't say so in their
-    /// answers, so without this extra call, gets and writes use only partition 0 until the upgrade is finished.
+    /// Asks any replica with each get and write whether the table is a topic. That costs a call, but a topic's other
+    /// partitions can then be used while partition 0 has no leader.
     #[must_use]
     pub fn look_up_partitions(mut self) -> Self {
         self.looks_up_partitions = true;

@@ -10,7 +10,7 @@ use crate::{
     bookmark::Bookmark,
     call::{Call, rpc},
     consistency::Consistency,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::{Effect, Error, Result},
     logs::LogInfo,
     position::Position,
     retry::Safety,
@@ -36,9 +36,8 @@ impl Table {
     /// partition after the other.
     ///
     /// # Errors
-    /// The same as [`Write::commit`](super::Write::commit), and
-    /// [`Unsupported`](ErrorKind::Unsupported) until all nodes run version 0.9.0. If some rows were
-    /// deleted, the effect is unknown: call it again for the others.
+    /// The same as [`Write::commit`](super::Write::commit). If some rows were deleted, the
+    /// effect is unknown: call it again for the others.
     pub async fn delete_prefix(&self, prefix: impl Into<Bytes>) -> Result<DeletedRows> {
         self.delete_in_topic(prefix.into(), None).await
     }
@@ -143,10 +142,6 @@ impl Table {
 }
 
 fn interrupted(error: Error, rows: u64) -> Error {
-    if error.kind() == ErrorKind::Unsupported && !error.is_from_node() {
-        let message = "deletion by prefix needs version 0.9.0 on all nodes; nothing was deleted";
-        return error.with_message(message.to_owned());
-    }
     if rows == 0 && error.effect() == Effect::None {
         return error;
     }

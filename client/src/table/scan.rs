@@ -4,15 +4,14 @@ use std::{fmt, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::{StreamExt, future::BoxFuture};
-use prost::Message;
 use quorate_proto::v1::{self as wire, ReadHeader, RowBatch};
 
 use super::{Row, Table};
 use crate::{
-    bookmark::{Bookmark, Required},
+    bookmark::Bookmark,
     call::Call,
     consistency::Consistency,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::{Effect, Error, Result},
     logs::present,
     position::Position,
     session::Reading,
@@ -73,13 +72,13 @@ impl Scan {
         self
     }
 
-    /// Leaves out values and headers. Nodes before version 0.9.0 send them anyway.
+    /// Leaves out values and headers.
     pub fn keys_only(mut self) -> Self {
         self.request.keys_only = true;
         self
     }
 
-    /// Reads the same range from its last key to its first. This needs version 0.9.0.
+    /// Reads the same range from its last key to its first.
     pub fn reverse(mut self) -> Self {
         self.request.reverse = true;
         self
@@ -120,17 +119,17 @@ impl Scan {
     }
 
     /// Reads the rows from offset `from` up to the log's start, without decoding their records. They
-    /// have to fit into memory, so set [`Self::max_bytes`].
+    /// have to fit into memory, so set [`Self::max_bytes`]. [`Self::keys_only`] has no effect here.
     ///
     /// # Errors
     /// The same as [`Self::open`] and [`Scanner::next`].
     pub async fn compacted(mut self, from: u64) -> Result<(ReadHeader, Vec<RowBatch>)> {
         self.request.compacted_only = true;
+        self.request.keys_only = false;
         let mut scanner = self.from_offset(from).open().await?;
         let mut batches = Vec::new();
         while let Some(message) = scanner.next_message().await? {
-            let start = scanner.header.start_offset;
-            batches.push(message.batch.unwrap_or_else(|| batch_below(start, &message.rows)));
+            batches.extend(message.batch);
         }
         batches.retain(|batch| !batch.offsets.is_empty());
         Ok((scanner.header, batches))
@@ -171,32 +170,16 @@ async fn begin(
     request: wire::ScanTableRequest,
     timeout: Duration,
 ) -> Result<(Answers<wire::ScanTableResponse>, ReadHeader, wire::ScanTableResponse)> {
-    let required = Required::by(request.consistency.as_ref());
-    let reverse = request.reverse;
     let began = async {
         let mut answers = transport.scan_table(&to, request, timeout).await?;
         let ended = || Err(Error::broken(Effect::None, "the stream ended before its header"));
         let mut first = answers.next().await.unwrap_or_else(ended)?;
-        if reverse && !first.reversed {
-            let why = "this node can't scan in reverse; upgrade it to version 0.9.0";
-            return Err(Error::of(ErrorKind::Unsupported, why));
-        }
-        required.check(first.header.as_mut())?;
         Ok((answers, present(first.header.take(), "header")?, first))
     };
     let began = std::pin::pin!(began);
     let began = slow_line::timeout(timeout, || transport.since_progress(&to), began).await;
     let began = began.unwrap_or_else(|| Err(silent(timeout)));
     began.map_err(|error| error.at(to.as_str()))
-}
-
-/// Nodes before 0.10.0 send single rows, and don't stop at the log's `start`.
-fn batch_below(start: u64, rows: &[wire::Row]) -> RowBatch {
-    let encode =
-        |row: &wire::Row| row.record.as_ref().map(Message::encode_to_vec).unwrap_or_default();
-    let records: Vec<_> = rows.iter().take_while(|row| row.offset < start).map(encode).collect();
-    let rows = rows.iter().zip(&records);
-    RowBatch::of(rows.map(|(row, record)| (row.offset, row.timestamp_ms, &record[..])))
 }
 
 fn silent(time: Duration) -> Error {
@@ -314,25 +297,5 @@ impl Scanner {
 impl fmt::Debug for Scanner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Scanner").field("header", &self.header).finish_non_exhaustive()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_older_nodes_rows_become_a_batch_that_ends_at_the_logs_start() {
-        let record =
-            |offset| wire::Record { key: Some(format!("k{offset}").into()), ..Default::default() };
-        let rows = [3, 7, 9].map(|offset| wire::Row {
-            record: Some(record(offset)),
-            offset,
-            timestamp_ms: 100 + offset,
-        });
-        let batch = batch_below(9, &rows);
-        assert_eq!(batch.offsets, [3, 7]);
-        assert_eq!(batch.timestamps_ms, [103, 107]);
-        assert_eq!(wire::RecordBatch::decode(batch.records).unwrap().records, [3, 7].map(record));
     }
 }

@@ -28,7 +28,7 @@ pub enum Expect {
 }
 
 impl Expect {
-    /// The key has a row, whichever it is. This needs version 0.9.0 on all nodes.
+    /// The key has a row, whichever it is.
     pub const PRESENT: Self = Self::Offset(u64::MAX);
 }
 

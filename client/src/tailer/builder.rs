@@ -109,8 +109,7 @@ impl Tail {
     }
 
     /// Also returns the records that compaction has kept below the start of a table's log, if the tail starts there or
-    /// falls behind. Their offsets have gaps. It can't be combined with a [filter](Self::filter). Nodes before version
-    /// 0.10.0 ignore it.
+    /// falls behind. Their offsets have gaps. It can't be combined with a [filter](Self::filter).
     pub fn compacted(mut self) -> Self {
         self.compacted = true;
         self
@@ -143,11 +142,6 @@ impl Tail {
         self
     }
 
-    /// An alias of [`Self::resume_timeout`].
-    pub fn patience(self, resume_timeout: Option<Duration>) -> Self {
-        self.resume_timeout(resume_timeout)
-    }
-
     /// Sets what happens when records were trimmed before this tail got to them, for example because
     /// of the log's [retention](crate::Retention). Default: [`OnTrimmed::Fail`].
     pub fn on_trimmed(mut self, what: OnTrimmed) -> Self {
@@ -173,8 +167,8 @@ impl Tail {
     /// many logs: records that are applied together arrive in one message.
     ///
     /// Events, errors and guarantees stay the same, and a tail that isn't read delays no other. A
-    /// client can have 16,384 shared tails at each node. If the node is older than 0.9.0, or has
-    /// to relay the tail, the tail gets a stream of its own.
+    /// client can have 16,384 shared tails at each node. If the node has to relay the tail, the
+    /// tail gets a stream of its own.
     pub fn shared(mut self) -> Self {
         self.shared = true;
         self

@@ -26,8 +26,6 @@ pub(super) enum Cause {
 struct Pass {
     /// A partition is lost, or must keep its limits for the time being.
     any_left_out: AtomicBool,
-    /// A partition's group has no cleanup policies yet.
-    any_deferred: AtomicBool,
     outage: OnceLock<TopicError>,
 }
 
@@ -47,8 +45,8 @@ impl Pass {
                 && log.lineage.len() > topic.log.lineage.len();
             if is_held {
                 self.any_left_out.store(true, Ordering::Relaxed);
-            } else if !cleanup::limit(&topics.client, topic, &log, false).await? {
-                self.any_deferred.store(true, Ordering::Relaxed);
+            } else {
+                cleanup::limit(&topics.client, topic, &log).await?;
             }
             Ok::<(), TopicError>(())
         };
@@ -91,8 +89,7 @@ pub(super) async fn apply(
         // is down in order to keep more.
         if pass.outage.get().is_none() || keeps_more(&topic) {
             let first = topics.partition(&topic, 0).await?;
-            cleanup::limit(client, &topic, &first, pass.any_deferred.load(Ordering::Relaxed))
-                .await?;
+            cleanup::limit(client, &topic, &first).await?;
         }
         // A lost partition may be restored with its earlier limits.
         topic.applying = pass.any_left_out.load(Ordering::Relaxed) || pass.outage.get().is_some();

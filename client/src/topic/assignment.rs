@@ -42,8 +42,6 @@ impl Client {
     /// Registers a worker for `ttl`, and returns whether it should have the partition. Shares are
     /// even if every worker asks about every partition. Only a claim excludes other workers.
     ///
-    /// If the leader runs release 0.8.0, the answer is always yes, and the first claim wins.
-    ///
     /// # Errors
     /// [`Invalid`](ErrorKind::Invalid) if `ttl` is longer than ten minutes.
     pub async fn assign_partition(
@@ -73,15 +71,8 @@ impl Client {
             leave: ttl.is_none(),
         };
         let call = Call::write("AssignPartition", log, Safety::Repeatable);
-        match self.call(call, rpc!(assign_partition, request)).await {
-            Ok((answer, _)) => {
-                Ok(Assignment { assigned: answer.assigned, workers: answer.workers })
-            }
-            Err(error) if error.kind() == ErrorKind::Unsupported => {
-                Ok(Assignment { assigned: ttl.is_some(), workers: 0 })
-            }
-            Err(error) => Err(error),
-        }
+        let (answer, _) = self.call(call, rpc!(assign_partition, request)).await?;
+        Ok(Assignment { assigned: answer.assigned, workers: answer.workers })
     }
 
     /// Returns an ordered cursor, and creates it at `start` if there is none. Unlike

@@ -214,8 +214,8 @@ impl Topic {
         self.is_table() && !self.compacts
     }
 
-    /// Whether its `cleanup.policy` was set before the cluster could carry it out. Any
-    /// [`Topics::configure`](super::Topics::configure) after the upgrade puts it into effect.
+    /// Whether its `cleanup.policy` was stored by a release that could not carry it out. Any
+    /// [`Topics::configure`](super::Topics::configure) puts it into effect.
     pub fn awaits_policy(&self) -> bool {
         let lacks_deletion = self.settings.deletes() && Limits::of(&self.log).cleanup.is_none();
         self.settings.compacts() && (!self.is_table() || lacks_deletion) && !self.is_copy()
@@ -250,7 +250,7 @@ impl Topic {
             (CREATING, flag(self.creating)),
             (DELETING, flag(self.deleting)),
             (APPLYING, flag(self.applying)),
-            // A gateway of version 0.8.0 must not take a table that deletes for one that compacts.
+            // In stored topics, a table that only deletes lacks this flag.
             (COMPACTS, flag(self.compacts && (self.applying || self.settings.compacts()))),
         ] {
             match value {

@@ -42,7 +42,7 @@ pub struct Durability {
 }
 
 impl Durability {
-    /// What a node has reported. `None` if it doesn't know, or runs a release before 0.10.0.
+    /// What a node has reported. `None` if it doesn't know.
     #[must_use]
     pub fn of(answer: &WhoAmIResponse) -> Option<Self> {
         (answer.voters > 0).then_some(Self { voters: answer.voters })

@@ -131,7 +131,7 @@ impl Topics {
         // A partition that keeps less than partition 0 was given a retention of its own.
         let has_followed = keeps_more(&Topic { settings: real, ..topic.clone() });
         if has_followed && keeps_more(&Topic { log: log.clone(), ..changed.clone() }) {
-            cleanup::limit(&self.client, changed, &log, false).await?;
+            cleanup::limit(&self.client, changed, &log).await?;
         }
         Ok(())
     }

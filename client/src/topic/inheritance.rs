@@ -1,11 +1,11 @@
 //! Which of a topic's settings were declared, and which follow the cluster's defaults.
 //!
-//! [`Topic::settings`] has both kinds, and is all that nodes, copies and earlier releases need. So a topic keeps its
+//! [`Topic::settings`] has both kinds, and is all that nodes and copies need. So a topic keeps its
 //! retention wherever it is copied to. Further attributes record which values were copied from which defaults. A setting
 //! follows only while all of this holds:
 //!
 //! - A caller has asked for it. Earlier releases never did, so all values of their topics count as declared.
-//! - It still has the copied value. `quorate log retention` and earlier releases change it without a record.
+//! - It still has the copied value. `quorate log retention` changes it without a record.
 //! - The topic is where it began to follow. After a restore or at another site, it waits to be *adopted*, which keeps
 //!   only those settings following whose values are the defaults there too.
 

@@ -57,7 +57,7 @@ impl Limits {
         }
     }
 
-    /// The retention of an ordinary log that can't be compacted before its cluster is upgraded.
+    /// The retention that the topic's settings give an ordinary log, even if it [awaits](Topic::awaits_policy) compaction.
     pub fn until_compacted(topic: &Topic, log: &LogInfo) -> Option<RetentionPolicy> {
         kept_by_log(&topic.settings).replace_in(RetentionPolicy::of(log))
     }
@@ -164,7 +164,7 @@ pub(super) fn in_effect(topic: &Topic) -> Settings {
             settings.set_limit(DELETE_RETENTION_MS, keep_ms);
         }
         let Some(has) = Limits::of(&topic.log).cleanup else {
-            // With both policies, the table awaits an upgrade.
+            // With both policies, the table still awaits its deletion policy.
             if !settings.compacts() {
                 settings.set_policy("compact");
             }

@@ -3,7 +3,7 @@
 //! The write that creates or grows a topic sets [`Topic::creating`], and a second write clears it
 //! once all partitions exist. Only between the two is a missing partition created automatically.
 //!
-//! Release 0.8.0 makes neither write, and a principal without `configure` can't make the second.
+//! Topics of release 0.8.0 had neither write, and a principal without `configure` can't make the second.
 //! Their missing partitions count as lost, unless the creation or growth is repeated and nothing
 //! suggests that it ever finished.
 

@@ -195,7 +195,7 @@ pub struct TopicTailer {
     /// One for each partition.
     steps: FuturesUnordered<BoxFuture<'static, Step>>,
     check: Option<BoxFuture<'static, Added>>,
-    /// Nodes before version 0.10.0 don't announce new partitions in their headers.
+    /// A header may announce a partition before it exists, so the check is repeated.
     next_check: runtime::Instant,
     /// The highest number of partitions in a header.
     announced: u32,

@@ -1,32 +1,65 @@
-//! The channel of one call. It adds the credentials and the cluster's mark to the request, and shows
-//! the mark of the answer to the [`Guard`].
+//! The channel of one call. It adds the credentials and the cluster's mark to the request, holds it back until the
+//! node's [level](super::level_check) is known, and shows the mark of the answer to the [`Guard`].
 
 use std::{
+    error::Error as _,
     future::poll_fn,
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
 };
 
 use futures::future::BoxFuture;
 use quorate_proto::cluster::MARK;
 use tonic::{
+    TimeoutExpired,
     body::Body,
     codegen::{
         Service, StdError,
-        http::{Request, Response},
+        http::{HeaderMap, Request, Response},
     },
     transport::Channel,
 };
 
-use super::{Endpoint, guard::Guard};
-use crate::security::Shown;
+use super::{
+    Endpoint,
+    guard::Guard,
+    level_check::{LevelCheck, Release},
+};
+use crate::{
+    errors::{Effect, Error},
+    security::Shown,
+};
 
-/// A connection whose requests carry a token, and reach only the client's cluster.
+/// What is known about one call, to explain its failure.
+#[derive(Clone)]
+pub(super) struct Attempt {
+    pub(super) shown: Shown,
+    is_sent: Arc<AtomicBool>,
+}
+
+impl Attempt {
+    pub(super) fn new(shown: Shown) -> Self {
+        Self { shown, is_sent: Arc::default() }
+    }
+
+    /// The error for the caller. A call that was still held back when its time ran out has had no effect.
+    pub(super) fn explain(&self, error: Error) -> Error {
+        let error = self.shown.check_refusal(error);
+        if self.is_sent.load(Ordering::Relaxed) { error } else { error.with_effect(Effect::None) }
+    }
+}
+
+/// A connection whose requests carry a token, and reach only nodes of the client's cluster that understand them.
 #[derive(Clone)]
 pub(super) struct AuthorizedChannel {
     pub(super) channel: Channel,
+    pub(super) check: Arc<LevelCheck>,
+    pub(super) oldest_release: Release,
     pub(super) to: Endpoint,
-    pub(super) shown: Shown,
+    pub(super) attempt: Attempt,
     pub(super) guard: Arc<Guard>,
 }
 
@@ -41,15 +74,30 @@ impl Service<Request<Body>> for AuthorizedChannel {
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let Self { mut channel, to, shown, guard } = self.clone();
+        let Self { mut channel, check, oldest_release, to, attempt, guard } = self.clone();
         Box::pin(async move {
             let mark = guard.admit(&to).await?;
-            if let Some(mark) = &mark {
-                request.headers_mut().insert(MARK, mark.clone());
+            let add_credentials = |headers: &mut HeaderMap| {
+                if let Some(mark) = &mark {
+                    headers.insert(MARK, mark.clone());
+                }
+                attempt.shown.add_to(headers);
+            };
+            let needed = oldest_release.needed_for(request.uri().path());
+            if !check.has_passed(needed) {
+                let mut credentials = HeaderMap::new();
+                add_credentials(&mut credentials);
+                Box::pin(check.run(channel.clone(), credentials, needed)).await?;
             }
-            shown.add_to(request.headers_mut());
+            add_credentials(request.headers_mut());
             poll_fn(|context| channel.poll_ready(context)).await?;
-            let response = channel.call(request).await?;
+            attempt.is_sent.store(true, Ordering::Relaxed);
+            let response = channel.call(request).await.inspect_err(|error| {
+                // A retry can begin before the broken connection is dropped.
+                if !error.source().is_some_and(|cause| cause.is::<TimeoutExpired>()) {
+                    check.forget();
+                }
+            })?;
             guard.observe(&to, mark.as_ref(), response.headers());
             Ok(response)
         })

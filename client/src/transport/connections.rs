@@ -13,7 +13,7 @@ use quorate_tls::{
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::transport::Channel;
 
-use super::{Endpoint, receive};
+use super::{Endpoint, level_check::LevelCheck, receive, reconnects::CheckedConnector};
 use crate::{
     errors::{Error, Result},
     security::Security,
@@ -61,6 +61,7 @@ pub(super) enum Purpose {
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
     pub(super) channel: Channel,
+    pub(super) check: Arc<LevelCheck>,
     /// For reads that may be held back by their window (`receive`).
     pub(super) held_back: Arc<Semaphore>,
     lasting_streams: Arc<Semaphore>,
@@ -113,30 +114,38 @@ impl Connections {
             .http2_keep_alive_interval(KEEPALIVE.interval)
             .keep_alive_timeout(LONGEST_TRANSFER);
         let progress = self.progress(to);
+        let check = Arc::<LevelCheck>::default();
         let channel = match connector {
-            Some(connector) => endpoint
-                .connect_timeout(self.connect_timeout)
-                .connect_with_connector_lazy(Coalescing(connector).watching(KEEPALIVE, progress)),
-            None => endpoint.connect_with_connector_lazy(
-                Coalescing::plaintext(self.connect_timeout).watching(KEEPALIVE, progress),
-            ),
+            Some(connector) => {
+                let connector = Coalescing(connector).watching(KEEPALIVE, progress);
+                let connector = CheckedConnector { connector, check: check.clone() };
+                endpoint
+                    .connect_timeout(self.connect_timeout)
+                    .connect_with_connector_lazy(connector)
+            }
+            None => {
+                let connector =
+                    Coalescing::plaintext(self.connect_timeout).watching(KEEPALIVE, progress);
+                let connector = CheckedConnector { connector, check: check.clone() };
+                endpoint.connect_with_connector_lazy(connector)
+            }
         };
         let held_back = Arc::new(Semaphore::new(receive::HELD_BACK));
         let lasting_streams = Arc::new(Semaphore::new(LASTING_STREAMS));
-        let connection = Connection { channel, held_back, lasting_streams };
+        let connection = Connection { channel, check, held_back, lasting_streams };
         connections.insert(key, connection.clone());
         Ok(connection)
     }
 
-    /// A channel that can take the stream of another producer or tail. The stream has to keep the permit.
+    /// A connection that can take the stream of another producer or tail. The stream has to keep the permit.
     pub(super) fn for_lasting_stream(
         &self,
         to: &Endpoint,
-    ) -> Result<(Channel, OwnedSemaphorePermit)> {
+    ) -> Result<(Connection, OwnedSemaphorePermit)> {
         let (mut connection, mut number) = (self.for_calls(to)?, 0);
         loop {
-            if let Ok(permit) = connection.lasting_streams.try_acquire_owned() {
-                return Ok((connection.channel, permit));
+            if let Ok(permit) = connection.lasting_streams.clone().try_acquire_owned() {
+                return Ok((connection, permit));
             }
             connection = self.for_purpose(to, Purpose::Overflow(number))?;
             number += 1;

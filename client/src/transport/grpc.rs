@@ -6,27 +6,28 @@ use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt, future::BoxFuture};
 use prost::Message;
 use quorate_proto::{
-    ACCEPTS_PACKED, TIMEOUT_AFTER_ARRIVAL,
+    TIMEOUT_AFTER_ARRIVAL,
     admin::v1::{self as admin, admin_service_client::AdminServiceClient},
     copy::v1::{self as copy, copy_service_client::CopyServiceClient},
     v1::{self as wire, log_service_client::LogServiceClient, read_answer::Result as Answered},
 };
-use tokio::sync::{mpsc::UnboundedReceiver, watch};
+use tokio::sync::mpsc::UnboundedReceiver;
 use tokio_stream::wrappers::UnboundedReceiverStream;
-use tonic::{Request, Status, transport::Channel};
+use tonic::{Request, Status};
 
 use super::{
     Answers, Endpoint, Requests, Transport,
-    channel::AuthorizedChannel,
-    connections::{Connections, Open, Purpose, WATCH_CONNECTIONS},
+    channel::{Attempt, AuthorizedChannel},
+    connections::{Connection, Connections, Open, Purpose, WATCH_CONNECTIONS},
     guard::Guard,
     lane,
+    level_check::Release,
     packer::Packer,
     receive,
 };
 use crate::{
-    errors::{Effect, Error, ErrorKind, Result},
-    security::{Security, Shown},
+    errors::{Effect, Error, Result},
+    security::Security,
     slow_line,
 };
 
@@ -48,6 +49,8 @@ pub struct GrpcTransport {
     /// Each call that could use a lane has a clone while it is in flight.
     small_calls: Arc<()>,
     packer: Packer,
+    /// Nodes of an older one get no calls.
+    oldest_release: Release,
 }
 
 /// Returns from the calling function if the node's lane has answered the request. A call that is
@@ -89,6 +92,7 @@ impl GrpcTransport {
             lanes: Some(lane::Lanes::default()),
             small_calls: Arc::default(),
             packer: Packer::new(true),
+            oldest_release: Release::Current,
         }
     }
 
@@ -115,25 +119,38 @@ impl GrpcTransport {
         self
     }
 
-    fn authorized(&self, to: &Endpoint, channel: Channel, shown: &Shown) -> AuthorizedChannel {
-        AuthorizedChannel {
-            channel,
+    /// See [`ClientBuilder::allow_previous_release`](crate::ClientBuilder::allow_previous_release).
+    pub(crate) fn allow_previous_release(mut self, allow: bool) -> Self {
+        self.oldest_release = if allow { Release::Previous } else { Release::Current };
+        self
+    }
+
+    /// The channel for one call on this connection.
+    fn authorized(
+        &self,
+        to: &Endpoint,
+        connection: Connection,
+    ) -> Result<(AuthorizedChannel, Attempt)> {
+        let attempt = Attempt::new(self.connections.security.show(to)?);
+        let channel = AuthorizedChannel {
+            channel: connection.channel,
+            check: connection.check,
+            oldest_release: self.oldest_release,
             to: to.clone(),
-            shown: shown.clone(),
+            attempt: attempt.clone(),
             guard: self.guard.clone(),
-        }
+        };
+        Ok((channel, attempt))
     }
 
-    /// The channel for a call, and the credentials that it presents.
-    fn channel(&self, to: &Endpoint) -> Result<(AuthorizedChannel, Shown)> {
-        let shown = self.connections.security.show(to)?;
-        Ok((self.authorized(to, self.connections.for_calls(to)?.channel, &shown), shown))
+    fn channel(&self, to: &Endpoint) -> Result<(AuthorizedChannel, Attempt)> {
+        self.authorized(to, self.connections.for_calls(to)?)
     }
 
-    fn log_service(&self, to: &Endpoint) -> Result<(LogServiceClient<AuthorizedChannel>, Shown)> {
-        let (channel, shown) = self.channel(to)?;
+    fn log_service(&self, to: &Endpoint) -> Result<(LogServiceClient<AuthorizedChannel>, Attempt)> {
+        let (channel, attempt) = self.channel(to)?;
         let stub = LogServiceClient::new(channel);
-        Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), shown))
+        Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), attempt))
     }
 
     /// Tells the node how long the caller waits. gRPC's own timeout includes the transfer, and the
@@ -201,41 +218,16 @@ impl GrpcTransport {
         self.since_progress(to).is_some_and(|since| since < timeout)
     }
 
-    async fn send_append(
-        &self,
-        to: &Endpoint,
-        request: wire::AppendRequest,
-        timeout: Duration,
-    ) -> Result<wire::AppendResponse> {
-        let (mut stub, shown) = self.log_service(to)?;
-        let call = std::pin::pin!(stub.append(self.timed(to, request, timeout)));
-        let answer = self.within(to, timeout, true, call).await;
-        answer.map_err(|error| shown.check_refusal(error))
-    }
-
-    async fn send_append_multi(
-        &self,
-        to: &Endpoint,
-        request: wire::AppendMultiRequest,
-        timeout: Duration,
-    ) -> Result<wire::AppendMultiResponse> {
-        try_lane!(self, AppendMulti(request), to, timeout);
-        let (mut stub, shown) = self.log_service(to)?;
-        let call = std::pin::pin!(stub.append_multi(self.timed(to, request, timeout)));
-        let answer = self.within(to, timeout, true, call).await;
-        answer.map_err(|error| shown.check_refusal(error))
-    }
-
     async fn get_alone(
         &self,
         to: &Endpoint,
         request: wire::GetKeysRequest,
         timeout: Duration,
     ) -> Result<wire::GetKeysResponse> {
-        let (mut stub, shown) = self.log_service(to)?;
+        let (mut stub, attempt) = self.log_service(to)?;
         let request = self.timed(to, request, timeout);
         let answer = self.within(to, timeout, false, stub.get_keys(request)).await;
-        answer.map_err(|error| shown.check_refusal(error))
+        answer.map_err(|error| attempt.explain(error))
     }
 
     async fn read_alone(
@@ -244,29 +236,32 @@ impl GrpcTransport {
         request: wire::ReadRequest,
         timeout: Duration,
     ) -> Result<Answers<wire::ReadResponse>> {
-        let (mut stub, shown) = self.log_service(to)?;
+        let (mut stub, attempt) = self.log_service(to)?;
         // No timeout in the header, because proxies would apply it to the whole stream.
         let answers = self.within(to, timeout, false, stub.read(request)).await;
-        let answers = answers.map_err(|error| shown.check_refusal(error))?;
+        let answers = answers.map_err(|error| attempt.explain(error))?;
         // The messages of a read are large, except for the last one.
         let held_back = self.connections.for_calls(to)?.held_back;
-        let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
+        let answers = named(to, false, answers).map_err(move |error| attempt.explain(error));
         Ok(receive::queued(to, answers, Some(held_back)))
     }
 
-    fn copy_service(&self, to: &Endpoint) -> Result<(CopyServiceClient<AuthorizedChannel>, Shown)> {
-        let (channel, shown) = self.channel(to)?;
+    fn copy_service(
+        &self,
+        to: &Endpoint,
+    ) -> Result<(CopyServiceClient<AuthorizedChannel>, Attempt)> {
+        let (channel, attempt) = self.channel(to)?;
         let stub = CopyServiceClient::new(channel);
-        Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), shown))
+        Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), attempt))
     }
 
     fn admin_service(
         &self,
         to: &Endpoint,
-    ) -> Result<(AdminServiceClient<AuthorizedChannel>, Shown)> {
-        let (channel, shown) = self.channel(to)?;
+    ) -> Result<(AdminServiceClient<AuthorizedChannel>, Attempt)> {
+        let (channel, attempt) = self.channel(to)?;
         let stub = AdminServiceClient::new(channel);
-        Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), shown))
+        Ok((stub.max_decoding_message_size(MAX_MESSAGE_BYTES), attempt))
     }
 }
 
@@ -312,30 +307,39 @@ macro_rules! grpc_transport {
                 &self, to: &Endpoint, request: $request, timeout: Duration,
             ) -> Result<$answer> {
                 $(try_lane!(self, $variant(request), to, timeout);)?
-                let (mut stub, shown) = self.$service(to)?;
+                let (mut stub, attempt) = self.$service(to)?;
                 let request = self.timed(to, request, timeout);
                 // Pinned here, or each enclosing future would hold a copy of it.
                 let call = std::pin::pin!(stub.$name(request));
                 let answer = self.within(to, timeout, $write, call).await;
-                answer.map_err(|error| shown.check_refusal(error))
+                answer.map_err(|error| attempt.explain(error))
             })+
 
             async fn append(
                 &self,
                 to: &Endpoint,
-                request: wire::AppendRequest,
+                mut request: wire::AppendRequest,
                 timeout: Duration,
             ) -> Result<wire::AppendResponse> {
-                self.packer.call(to, request, move |request| self.send_append(to, request, timeout)).await
+                self.packer.choose_forms(request.part.as_mut_slice());
+                let (mut stub, attempt) = self.log_service(to)?;
+                let call = std::pin::pin!(stub.append(self.timed(to, request, timeout)));
+                let answer = self.within(to, timeout, true, call).await;
+                answer.map_err(|error| attempt.explain(error))
             }
 
             async fn append_multi(
                 &self,
                 to: &Endpoint,
-                request: wire::AppendMultiRequest,
+                mut request: wire::AppendMultiRequest,
                 timeout: Duration,
             ) -> Result<wire::AppendMultiResponse> {
-                self.packer.call(to, request, move |request| self.send_append_multi(to, request, timeout)).await
+                self.packer.choose_forms(&mut request.parts);
+                try_lane!(self, AppendMulti(request), to, timeout);
+                let (mut stub, attempt) = self.log_service(to)?;
+                let call = std::pin::pin!(stub.append_multi(self.timed(to, request, timeout)));
+                let answer = self.within(to, timeout, true, call).await;
+                answer.map_err(|error| attempt.explain(error))
             }
 
             async fn append_stream(
@@ -344,23 +348,16 @@ macro_rules! grpc_transport {
                 requests: Requests,
                 timeout: Duration,
             ) -> Result<Answers<wire::AppendStreamResponse>> {
-                let shown = self.connections.security.show(to)?;
-                let (channel, permit) = self.connections.for_lasting_stream(to)?;
-                let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
-                    .max_decoding_message_size(MAX_MESSAGE_BYTES);
-                let (report, accepted) = watch::channel(None);
-                let requests = self.packer.stream(requests, accepted);
-                let call = async move {
-                    let response = stub.append_stream(requests).await?;
-                    report.send_replace(Some(response.metadata().contains_key(ACCEPTS_PACKED)));
-                    Ok::<_, Status>(response)
-                };
+                let (connection, permit) = self.connections.for_lasting_stream(to)?;
+                let (channel, attempt) = self.authorized(to, connection)?;
+                let mut stub = LogServiceClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let call = stub.append_stream(self.packer.stream(requests));
                 let answers = self.within(to, timeout, true, call).await;
-                let answers = answers.map_err(|error| shown.check_refusal(error))?;
+                let answers = answers.map_err(|error| attempt.explain(error))?;
                 let answers = named(to, true, answers).inspect(move |_| {
                     let _kept = &permit;
                 });
-                Ok(shown.check_appends(answers.boxed()))
+                Ok(attempt.shown.check_appends(answers.boxed()))
             }
 
             async fn read(
@@ -387,12 +384,8 @@ macro_rules! grpc_transport {
             ) -> Result<wire::GetKeysResponse> {
                 if lane::is_small_get(&request) {
                     let get = || wire::TaggedRead { get: Some(request.clone()), ..Default::default() };
-                    match self.on_lane(to, get, timeout).await {
-                        Ok(Some(Answered::Rows(answer))) => return Ok(answer),
-                        Err(error) if error.kind() != ErrorKind::Invalid => return Err(error),
-                        // To a node without tables, a get on a lane is an invalid read. A call gets
-                        // the true reason.
-                        Ok(_) | Err(_) => {}
+                    if let Some(Answered::Rows(answer)) = self.on_lane(to, get, timeout).await? {
+                        return Ok(answer);
                     }
                 }
                 Box::pin(self.get_alone(to, request, timeout)).await
@@ -404,10 +397,10 @@ macro_rules! grpc_transport {
                 request: wire::ScanTableRequest,
                 timeout: Duration,
             ) -> Result<Answers<wire::ScanTableResponse>> {
-                let (mut stub, shown) = self.log_service(to)?;
+                let (mut stub, attempt) = self.log_service(to)?;
                 let answers = self.within(to, timeout, false, stub.scan_table(request)).await;
-                let answers = answers.map_err(|error| shown.check_refusal(error))?;
-                let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
+                let answers = answers.map_err(|error| attempt.explain(error))?;
+                let answers = named(to, false, answers).map_err(move |error| attempt.explain(error));
                 Ok(receive::queued(to, answers, Some(self.connections.for_calls(to)?.held_back)))
             }
 
@@ -417,19 +410,18 @@ macro_rules! grpc_transport {
                 request: wire::TailRequest,
                 timeout: Duration,
             ) -> Result<Answers<wire::ReadResponse>> {
-                let shown = self.connections.security.show(to)?;
-                let (channel, permit) = if request.offsets_only {
+                let (connection, permit) = if request.offsets_only {
                     let number = crc32c::crc32c(request.log.as_bytes()) % WATCH_CONNECTIONS;
-                    (self.connections.for_purpose(to, Purpose::Watches(number))?.channel, None)
+                    (self.connections.for_purpose(to, Purpose::Watches(number))?, None)
                 } else {
-                    let (channel, permit) = self.connections.for_lasting_stream(to)?;
-                    (channel, Some(permit))
+                    let (connection, permit) = self.connections.for_lasting_stream(to)?;
+                    (connection, Some(permit))
                 };
-                let mut stub = LogServiceClient::new(self.authorized(to, channel, &shown))
-                    .max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let (channel, attempt) = self.authorized(to, connection)?;
+                let mut stub = LogServiceClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let answers = self.within(to, timeout, false, stub.tail(request)).await;
-                let answers = answers.map_err(|error| shown.check_refusal(error))?;
-                let answers = named(to, false, answers).map_err(move |error| shown.check_refusal(error));
+                let answers = answers.map_err(|error| attempt.explain(error))?;
+                let answers = named(to, false, answers).map_err(move |error| attempt.explain(error));
                 let answers = answers.inspect(move |_| {
                     let _kept = &permit;
                 });
@@ -442,11 +434,11 @@ macro_rules! grpc_transport {
                 requests: UnboundedReceiver<wire::TailManyRequest>,
                 timeout: Duration,
             ) -> Result<Answers<wire::TailManyResponse>> {
-                let (mut stub, shown) = self.log_service(to)?;
+                let (mut stub, attempt) = self.log_service(to)?;
                 let call = stub.tail_many(UnboundedReceiverStream::new(requests));
                 let answers = self.within(to, timeout, false, call).await;
-                let answers = answers.map_err(|error| shown.check_refusal(error))?;
-                Ok(shown.check_tails(named(to, false, answers)))
+                let answers = answers.map_err(|error| attempt.explain(error))?;
+                Ok(attempt.shown.check_tails(named(to, false, answers)))
             }
 
             async fn export(
@@ -455,14 +447,13 @@ macro_rules! grpc_transport {
                 requests: UnboundedReceiver<copy::ExportRequest>,
                 timeout: Duration,
             ) -> Result<Answers<copy::ExportResponse>> {
-                let shown = self.connections.security.show(to)?;
-                let channel = self.connections.for_purpose(to, Purpose::Exports)?.channel;
-                let mut stub = CopyServiceClient::new(self.authorized(to, channel, &shown))
-                    .max_decoding_message_size(MAX_MESSAGE_BYTES);
+                let connection = self.connections.for_purpose(to, Purpose::Exports)?;
+                let (channel, attempt) = self.authorized(to, connection)?;
+                let mut stub = CopyServiceClient::new(channel).max_decoding_message_size(MAX_MESSAGE_BYTES);
                 let call = stub.export(UnboundedReceiverStream::new(requests));
                 let answers = self.within(to, timeout, false, call).await;
-                let answers = answers.map_err(|error| shown.check_refusal(error))?;
-                Ok(named(to, false, answers).map_err(move |error| shown.check_refusal(error)).boxed())
+                let answers = answers.map_err(|error| attempt.explain(error))?;
+                Ok(named(to, false, answers).map_err(move |error| attempt.explain(error)).boxed())
             }
 
             async fn copy(
@@ -471,13 +462,13 @@ macro_rules! grpc_transport {
                 requests: UnboundedReceiver<copy::CopyRequest>,
                 timeout: Duration,
             ) -> Result<Answers<copy::CopyResponse>> {
-                let shown = self.connections.security.show(to)?;
-                let channel = self.connections.for_purpose(to, Purpose::Copies)?.channel;
-                let mut stub = CopyServiceClient::new(self.authorized(to, channel, &shown));
+                let connection = self.connections.for_purpose(to, Purpose::Copies)?;
+                let (channel, attempt) = self.authorized(to, connection)?;
+                let mut stub = CopyServiceClient::new(channel);
                 let call = stub.copy(UnboundedReceiverStream::new(requests));
                 let answers = self.within(to, timeout, true, call).await;
-                let answers = answers.map_err(|error| shown.check_refusal(error))?;
-                Ok(named(to, true, answers).map_err(move |error| shown.check_refusal(error)).boxed())
+                let answers = answers.map_err(|error| attempt.explain(error))?;
+                Ok(named(to, true, answers).map_err(move |error| attempt.explain(error)).boxed())
             }
 
             async fn batch_digests(

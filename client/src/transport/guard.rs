@@ -1,13 +1,13 @@
 //! Keeps a client in its cluster, although an address that a node advertises may lead to another.
 //!
 //! The first answer from a configured address gives the client its cluster's
-//! [mark](quorate_proto::cluster). Calls carry the mark, and other clusters refuse them. Nodes of
-//! release 0.8.0 ignore marks, so the client also asks a learned address for its cluster before it
-//! sends anything else there. The client moves to another cluster only if most of the configured
+//! [mark](quorate_proto::cluster). Calls carry the mark, and other clusters refuse them. Until
+//! then, the client has at most a remembered mark, and asks a learned address for its cluster before
+//! it sends anything else there. The client moves to another cluster only if most of the configured
 //! addresses that answer lead there: its own has then been replaced.
 
 use std::{
-    collections::{BTreeSet, HashMap},
+    collections::BTreeSet,
     sync::{Arc, Mutex, MutexGuard},
     time::Duration,
 };
@@ -22,31 +22,18 @@ use tonic::{
     codegen::http::{HeaderMap, HeaderValue},
     metadata::MetadataMap,
 };
-use uuid::Uuid;
 
 use super::{Endpoint, connections::Connections};
 use crate::{
     errors::{Effect, Error, Result},
-    runtime::{self, Instant},
+    runtime,
 };
 
 /// How long a node may take to name its cluster.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
-/// A node that ignores marks is asked again after this time, because its address may be reassigned.
-const ASK_AGAIN: Duration = Duration::from_secs(5);
-
 /// The shortest time between two surveys of the configured addresses.
 const SURVEY_PAUSE: Duration = Duration::from_millis(200);
-
-/// Why a learned address may be called.
-#[derive(Debug)]
-enum Trust {
-    /// Its node checks the mark of each call.
-    ChecksMarks,
-    /// Its node named no other cluster at this time.
-    Asked(Instant),
-}
 
 /// What the configured addresses have shown so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -65,8 +52,8 @@ struct State {
     /// Before [`Stage::Settled`], it is at most a remembered one.
     mark: Option<HeaderValue>,
     stage: Stage,
-    /// Only grows, up to the number of nodes.
-    trusted: HashMap<Endpoint, Trust>,
+    /// The learned addresses that named no other cluster before [`Stage::Settled`].
+    trusted: BTreeSet<Endpoint>,
     surveying: bool,
 }
 
@@ -82,16 +69,12 @@ impl State {
         }
         if let Some(old) = self.mark.as_ref().filter(|old| id_in(old) != id_in(mark)) {
             tracing::warn!(old = id_in(old), new = id_in(mark), "the cluster has been replaced");
-            self.trusted.clear();
         }
         self.mark = Some(mark.clone());
     }
 
     fn trusts(&self, to: &Endpoint) -> bool {
-        self.trusted.get(to).is_some_and(|trust| match trust {
-            Trust::ChecksMarks => true,
-            Trust::Asked(at) => at.elapsed() < ASK_AGAIN,
-        })
+        self.stage == Stage::Settled || self.trusted.contains(to)
     }
 }
 
@@ -104,7 +87,7 @@ enum Found {
     /// It belongs to the expected cluster, if one was expected.
     Same(HeaderValue),
     Other(HeaderValue),
-    /// It runs a release that can't tell, or one that ignores marks and refuses this caller.
+    /// It is not a running member of a cluster, such as a salvaged node.
     Unnamed,
 }
 
@@ -164,7 +147,7 @@ impl Guard {
             self.begin_survey();
             return Err(Error::wrong_cluster(cluster::refusal(id_in(&mark), id_in(&other))));
         }
-        self.state().trusted.insert(to.clone(), Trust::Asked(runtime::now()));
+        self.state().trusted.insert(to.clone());
         Ok(Some(mark))
     }
 
@@ -179,17 +162,11 @@ impl Guard {
             self.state().trusted.remove(from);
             return self.begin_survey();
         }
-        let state = &mut *self.state();
-        let mark = headers.get(MARK);
         if !self.configured.contains(from) {
-            match (state.trusted.get_mut(from), mark) {
-                (Some(trust), Some(_)) => *trust = Trust::ChecksMarks,
-                (Some(Trust::ChecksMarks), None) => drop(state.trusted.remove(from)),
-                _ => {}
-            }
             return;
         }
-        match mark {
+        let state = &mut *self.state();
+        match headers.get(MARK) {
             // A late answer must not undo what the client has learned since the call began.
             Some(mark) if sent == state.settled_mark() || self.configured.len() == 1 => {
                 state.adopt(mark);
@@ -283,17 +260,13 @@ impl Guard {
         let headers = metadata.clone().into_headers();
         let mark = match (headers.get(MARK), answer) {
             (Some(mark), _) => mark.clone(),
-            (None, Ok(answer)) => match Uuid::from_slice(&answer.get_ref().cluster_id) {
-                Ok(id) => HeaderValue::try_from(id.to_string()).expect("an id is ASCII"),
-                Err(_) => return Ok(Found::Unnamed),
-            },
+            (None, Ok(_)) => return Ok(Found::Unnamed),
             (None, Err(status)) => {
                 let error = Error::from_status(&status, false);
                 return if error.is_retryable() { Err(error) } else { Ok(Found::Unnamed) };
             }
         };
-        let is_other = headers.contains_key(WRONG_CLUSTER)
-            || expected.is_some_and(|expected| id_in(expected) != id_in(&mark));
+        let is_other = headers.contains_key(WRONG_CLUSTER);
         Ok(if is_other { Found::Other(mark) } else { Found::Same(mark) })
     }
 }

@@ -32,7 +32,7 @@ use super::{
     grpc::{named, outcome},
 };
 use crate::{
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::{Effect, Error, Result},
     runtime::{self, Instant},
     security::Shown,
     slow_line,
@@ -63,9 +63,6 @@ const IDLE: Duration = Duration::from_secs(60);
 /// How long to wait for the end of the stream then.
 const END: Duration = Duration::from_secs(1);
 
-/// A node without `ReadMany` is asked again after this time, because it may have been upgraded.
-const UNSUPPORTED: Duration = Duration::from_secs(60);
-
 /// The whole answer to a read. `None` if it needs a separate call.
 pub(super) type Outcome = Option<Answered>;
 
@@ -88,22 +85,18 @@ fn is_write(read: &wire::TaggedRead) -> bool {
 
 type Queue = mpsc::UnboundedSender<QueuedRead>;
 
-enum Lane {
-    Open {
-        queue: Queue,
-        /// The token that its stream presented.
-        token: Option<HeaderValue>,
-        accepts_calls: Arc<AtomicBool>,
-    },
-    /// The node had no `ReadMany` at this time.
-    Unsupported(Instant),
+struct Lane {
+    queue: Queue,
+    /// The token that its stream presented.
+    token: Option<HeaderValue>,
+    accepts_calls: Arc<AtomicBool>,
 }
 
 /// The lanes of a transport: one for each node.
 #[derive(Default)]
 pub(super) struct Lanes {
     /// Only grows, up to the number of nodes.
-    by_node: Arc<Mutex<HashMap<Endpoint, Lane>>>,
+    by_node: Mutex<HashMap<Endpoint, Lane>>,
 }
 
 impl std::fmt::Debug for Lanes {
@@ -171,23 +164,18 @@ impl Lanes {
     ) -> Result<bool> {
         let mut lanes = self.by_node.lock().expect("nothing panics while holding it");
         let is_call = queued.read.call.is_some();
-        match lanes.get(to) {
-            Some(Lane::Unsupported(since)) if since.elapsed() < UNSUPPORTED => {
+        // A lane with an older token ends when it has no more reads.
+        if let Some(lane) = lanes.get(to)
+            && lane.token == shown.header
+            && !lane.queue.is_closed()
+        {
+            if is_call && !lane.accepts_calls.load(Relaxed) {
                 return Ok(false);
             }
-            // A lane with an older token ends when it has no more reads.
-            Some(Lane::Open { queue, token, accepts_calls })
-                if *token == shown.header && !queue.is_closed() =>
-            {
-                if is_call && !accepts_calls.load(Relaxed) {
-                    return Ok(false);
-                }
-                match queue.send(queued) {
-                    Ok(()) => return Ok(true),
-                    Err(mpsc::error::SendError(back)) => queued = back,
-                }
+            match lane.queue.send(queued) {
+                Ok(()) => return Ok(true),
+                Err(mpsc::error::SendError(back)) => queued = back,
             }
-            _ => {}
         }
         let stub = stub()?;
         let (queue, taken) = mpsc::unbounded_channel();
@@ -197,17 +185,8 @@ impl Lanes {
         }
         let driver = Driver::new(to.clone(), taken);
         let accepts_calls = driver.accepts_calls.clone();
-        lanes.insert(to.clone(), Lane::Open { queue, token: shown.header.clone(), accepts_calls });
-        // A weak reference, so that the lanes end with the last clone of the client.
-        let by_node = Arc::downgrade(&self.by_node);
-        let to = to.clone();
-        runtime::spawn(async move {
-            let unsupported = driver.run(stub).await;
-            if unsupported && let Some(by_node) = by_node.upgrade() {
-                let mut lanes = by_node.lock().expect("nothing panics while holding it");
-                lanes.insert(to, Lane::Unsupported(runtime::now()));
-            }
-        });
+        lanes.insert(to.clone(), Lane { queue, token: shown.header.clone(), accepts_calls });
+        runtime::spawn(driver.run(stub));
         Ok(!is_call)
     }
 }
@@ -258,8 +237,7 @@ impl Driver {
         }
     }
 
-    /// Returns `true` if the node does not support lanes.
-    async fn run(mut self, mut stub: LogServiceClient<AuthorizedChannel>) -> bool {
+    async fn run(mut self, mut stub: LogServiceClient<AuthorizedChannel>) {
         let (requests, taken) = mpsc::unbounded_channel();
         // The reads need not wait until the stream is open.
         self.take_all();
@@ -282,7 +260,7 @@ impl Driver {
             }
             Err(error) => End::Broken(error),
         };
-        self.close(&end)
+        self.close(&end);
     }
 
     async fn serve(
@@ -443,11 +421,11 @@ impl Driver {
         Ok(())
     }
 
-    /// Answers all waiting reads. Returns `true` if the node does not support lanes.
+    /// Answers all waiting reads.
     ///
-    /// If the error is final, each read becomes a separate call: a node without lanes still
-    /// answers calls, and a request may have been refused because of only one of its reads.
-    fn close(mut self, end: &End) -> bool {
+    /// If the error is final, each read becomes a separate call, because a request may have been
+    /// refused for only one of its reads.
+    fn close(mut self, end: &End) {
         self.queue.close();
         while let Ok(queued) = self.queue.try_recv() {
             self.packed.push(queued);
@@ -470,7 +448,6 @@ impl Driver {
             // The caller may have stopped waiting.
             let _ = reply.send(outcome);
         }
-        matches!(end, End::Broken(error) if error.kind() == ErrorKind::Unsupported)
     }
 }
 

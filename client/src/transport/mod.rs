@@ -10,9 +10,11 @@ mod endpoint;
 mod grpc;
 mod guard;
 mod lane;
+mod level_check;
 mod packer;
 mod pool;
 mod receive;
+mod reconnects;
 
 use std::time::Duration;
 

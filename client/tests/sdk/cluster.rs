@@ -8,6 +8,8 @@ use std::{
 use prost::Message;
 use quorate_client::{Client, ClientBuilder, Endpoint, RetryPolicy};
 use quorate_proto::{
+    REQUIRED_LEVEL,
+    admin::v1::WhoAmIResponse,
     refusals::{self, Refusal},
     v1::log_service_server::LogServiceServer,
     v1::{Effect, ErrorDetail, ErrorKind, LeaderHint},
@@ -16,7 +18,7 @@ use tokio::sync::watch;
 use tonic::{Status, transport::server::TcpIncoming};
 
 use crate::sdk::{
-    service::{Node, lane::Lane},
+    service::{Node, identity::Admin, lane::Lane},
     state::State,
 };
 
@@ -36,8 +38,7 @@ pub enum Fault {
     Deposed { applied: bool },
     /// Everything is applied, but there are no more answers.
     Mute,
-    /// The stream ends with OK and without an answer. Nodes of the first release do that when they
-    /// stop.
+    /// The stream ends with OK and without an answer.
     Ends { applied: bool },
     /// A final refusal.
     Refused(ErrorKind),
@@ -87,7 +88,10 @@ pub struct Control {
     pub late: Vec<(u64, quorate_proto::v1::AppendRequest)>,
     /// Number of RPCs for each node. Each read on a stream of reads counts as one.
     pub calls: Vec<u64>,
-    /// Whether the nodes support `EndProducer`.
+    /// The answer to `WhoAmI`, and how often it was asked for. `calls` leaves those out.
+    pub identity: Result<WhoAmIResponse, Status>,
+    pub questions: u64,
+    /// Whether the nodes accept `EndProducer`.
     pub ends_producers: bool,
     /// What nodes do with streams of reads.
     pub lane: Lane,
@@ -234,6 +238,8 @@ impl Cluster {
                 messages: 0,
                 late: Vec::new(),
                 calls: vec![0; 3],
+                identity: Ok(WhoAmIResponse { format_level: REQUIRED_LEVEL, ..Default::default() }),
+                questions: 0,
                 ends_producers: true,
                 lane: Lane::default(),
                 lanes: 0,
@@ -252,6 +258,7 @@ impl Cluster {
                 tonic::transport::Server::builder()
                     .max_concurrent_streams(1000)
                     .add_service(node)
+                    .add_service(Admin(shared.clone()))
                     .serve_with_incoming(incoming),
             );
         }
@@ -267,7 +274,9 @@ impl Cluster {
             initial_backoff: Duration::from_millis(1),
             max_backoff: Duration::from_millis(20),
         };
-        Client::builder().endpoints(self.shared.control().addresses.clone()).retry(quick)
+        let builder = Client::builder().endpoints(self.shared.control().addresses.clone());
+        // The scripted nodes store the bytes that they get.
+        builder.retry(quick).pack_batches(false)
     }
 
     pub fn client(&self) -> Client {

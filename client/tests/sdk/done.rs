@@ -111,7 +111,7 @@ async fn one_append_under_a_condition_survives_a_lost_answer() {
 }
 
 #[tokio::test]
-async fn closing_is_quick_even_if_nodes_are_old_or_silent() {
+async fn closing_is_quick_even_if_nodes_refuse_or_are_silent() {
     let cluster = Cluster::start().await;
     cluster.shared.control().ends_producers = false;
     let producer = cluster.client().producer("l").open().await.unwrap();

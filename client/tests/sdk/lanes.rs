@@ -63,17 +63,6 @@ async fn large_reads_are_calls_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_node_without_lanes_is_asked_once() {
-    let (cluster, client) = cluster().await;
-    cluster.shared.control().lane = Lane::Missing;
-    join_all((0..20).map(|n| point(&client, n))).await;
-    for n in 0..20 {
-        point(&client, n).await;
-    }
-    assert_eq!(cluster.shared.control().lanes, 1);
-}
-
-#[tokio::test]
 async fn a_node_may_ask_for_a_call_instead() {
     let (cluster, client) = cluster().await;
     cluster.shared.control().lane = Lane::SendsOff;

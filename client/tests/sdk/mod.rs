@@ -14,6 +14,7 @@ mod following;
 mod forgotten;
 mod lanes;
 mod largest;
+mod level_check;
 mod producer;
 mod reads;
 mod replicas;

@@ -240,7 +240,7 @@ async fn a_tail_of_a_deleted_log_says_so() {
 #[tokio::test]
 async fn a_tail_fails_after_its_resume_timeout() {
     let cluster = Cluster::start().await;
-    let tail = cluster.client().tail("l").patience(Some(Duration::from_millis(100)));
+    let tail = cluster.client().tail("l").resume_timeout(Some(Duration::from_millis(100)));
     let mut tailer = tail.open().await.unwrap();
     cluster.shared.control().down = vec![true; 3];
     cluster.shared.bump();

@@ -1,4 +1,4 @@
-//! Shared tails: their age, and nodes without `TailMany`.
+//! Shared tails: their age, and nodes that refuse their stream.
 
 use std::{
     sync::{
@@ -73,7 +73,7 @@ async fn the_age_of_a_shared_tail_includes_the_time_in_its_own_queue() {
 }
 
 #[tokio::test]
-async fn shared_tails_at_a_released_node_get_calls_of_their_own() {
+async fn shared_tails_whose_stream_is_refused_get_calls_of_their_own() {
     let cluster = Cluster::start().await;
     cluster.fill(10, 10);
     let client = cluster.client();

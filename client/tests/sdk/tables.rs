@@ -5,8 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_client::{
     Client, Consistency, Effect, ErrorKind, Record,
-    copy::{BeginCopy, CopyRequest, LogCopy},
-    table::{Expect, KeyFilter, Table, TableOptions},
+    table::{Expect, Table},
 };
 use quorate_proto::v1 as wire;
 
@@ -131,7 +130,7 @@ async fn appends_are_tried_alone_if_their_batch_does_not_fit_into_the_table() {
 
 #[tokio::test]
 async fn gets_share_a_stream_and_become_calls_if_the_node_needs_that() {
-    for lane in [Lane::Serves, Lane::SendsOff, Lane::Missing] {
+    for lane in [Lane::Serves, Lane::SendsOff] {
         let (cluster, _, table) = start().await;
         let keys = || (0..50).map(|n: u32| n.to_string());
         let write = keys().fold(table.write(), |write, key| write.put(key.clone(), key));
@@ -148,37 +147,11 @@ async fn gets_share_a_stream_and_become_calls_if_the_node_needs_that() {
 }
 
 #[tokio::test]
-async fn a_node_without_tables_is_noticed() {
-    let cluster = Cluster::start().await;
-    let client = cluster.client();
-    let options = TableOptions { if_absent: true, ..TableOptions::default() };
-    for effect in [Effect::Applied, Effect::None] {
-        let error = client.create_table("new", &options).await.unwrap_err();
-        assert_eq!((error.kind(), error.effect()), (ErrorKind::Unsupported, effect));
-    }
-    // The node would accept this write.
-    let error = client.table("l").put_if("k", "v", Expect::Absent).await.unwrap_err();
-    assert_eq!((error.kind(), error.effect()), (ErrorKind::Invalid, Effect::None));
-    assert!(cluster.values().is_empty());
-    let tail = client.tail("l").filter(KeyFilter::key("k")).open().await;
-    assert_eq!(tail.err().map(|error| error.kind()), Some(ErrorKind::Unsupported));
-    let error = client.table("l").scan().open().await.unwrap_err();
-    assert_eq!(error.kind(), ErrorKind::Unsupported);
-}
-
-#[tokio::test]
 async fn a_time_to_live_that_would_be_ignored_is_refused() {
-    let (cluster, client, table) = start().await;
+    let (cluster, _, table) = start().await;
     let too_late = table.write().put("k", "v").ttl(Duration::from_secs(1));
     for write in [too_late, table.write().put_with_ttl("k", "v", Duration::ZERO)] {
         assert_eq!(write.commit().await.unwrap_err().kind(), ErrorKind::Invalid);
     }
     assert!(cluster.values().is_empty());
-
-    // The scripted nodes are of an older release.
-    let limits = wire::TableLimits { default_ttl_ms: Some(1), ..Default::default() };
-    let begin = Some(BeginCopy { table: Some(limits), ..BeginCopy::default() });
-    let logs = vec![LogCopy { name: "l".into(), begin, ..LogCopy::default() }];
-    let error = client.copier().send(CopyRequest { logs, mirror: None }).await.unwrap_err();
-    assert!(error.message().contains("its keys expire"), "{error}");
 }

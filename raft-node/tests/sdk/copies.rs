@@ -87,40 +87,6 @@ async fn append(client: &Client, log: &str, bytes: usize) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cuts_add_up_to_the_present_state_also_across_streams() {
-    let cluster = Cluster::start(3, "").await;
-    let (client, mut dice) = (client(&cluster), StdRng::seed_from_u64(1));
-    let mut replica = Replica::default();
-    let mut export = replica.open(&client, "in/*").await;
-    for step in 0..200 {
-        let log = ["in/a", "in/b", "in/c", "out"][dice.random_range(0..4)];
-        let info = client.create_log(log, true).await.unwrap().log;
-        let (offset, cursor) = (dice.random_range(0..=info.next_offset), ["x", "y"][step % 2]);
-        match dice.random_range(0..12) {
-            0 => drop(client.delete_log(log, None).await.unwrap()),
-            1 => drop(client.trim_log(log, offset, None).await.unwrap()),
-            2 => drop(client.delete_cursor(log, cursor).await.unwrap()),
-            3..=5 => {
-                let to = Some(CursorPlace::Offset(offset));
-                client.set_cursor(log, cursor, CursorMode::Ordered, to, None).await.unwrap();
-            }
-            6 => append(&client, log, 600_000).await,
-            _ => append(&client, log, 10).await,
-        }
-        if dice.random_bool(0.15) {
-            if dice.random_bool(0.3) {
-                export = replica.open(&client, "in/*").await;
-            }
-            replica.cut(&mut export).await;
-            assert!(replica == Replica::of(&client, "in/*").await, "after step {step}");
-            assert!(!replica.0.contains_key("out"));
-            let mut again = replica.open(&client, "in/*").await;
-            assert_eq!((replica.cut(&mut export).await, replica.cut(&mut again).await), (0, 0));
-        }
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cut_has_whole_atomic_appends_and_all_that_were_acknowledged() {
     let cluster = Cluster::start(3, "").await;
     let client = client(&cluster);
@@ -200,4 +166,42 @@ async fn a_copy_equals_its_original_although_the_leader_dies() {
         (7, original.cursors["c"].mode())
     );
     append(&client, "copy", 1).await;
+}
+
+mod long_running {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn cuts_add_up_to_the_present_state_also_across_streams() {
+        let cluster = Cluster::start(3, "").await;
+        let (client, mut dice) = (client(&cluster), StdRng::seed_from_u64(1));
+        let mut replica = Replica::default();
+        let mut export = replica.open(&client, "in/*").await;
+        for step in 0..200 {
+            let log = ["in/a", "in/b", "in/c", "out"][dice.random_range(0..4)];
+            let info = client.create_log(log, true).await.unwrap().log;
+            let (offset, cursor) = (dice.random_range(0..=info.next_offset), ["x", "y"][step % 2]);
+            match dice.random_range(0..12) {
+                0 => drop(client.delete_log(log, None).await.unwrap()),
+                1 => drop(client.trim_log(log, offset, None).await.unwrap()),
+                2 => drop(client.delete_cursor(log, cursor).await.unwrap()),
+                3..=5 => {
+                    let to = Some(CursorPlace::Offset(offset));
+                    client.set_cursor(log, cursor, CursorMode::Ordered, to, None).await.unwrap();
+                }
+                6 => append(&client, log, 600_000).await,
+                _ => append(&client, log, 10).await,
+            }
+            if dice.random_bool(0.15) {
+                if dice.random_bool(0.3) {
+                    export = replica.open(&client, "in/*").await;
+                }
+                replica.cut(&mut export).await;
+                assert!(replica == Replica::of(&client, "in/*").await, "after step {step}");
+                assert!(!replica.0.contains_key("out"));
+                let mut again = replica.open(&client, "in/*").await;
+                assert_eq!((replica.cut(&mut export).await, replica.cut(&mut again).await), (0, 0));
+            }
+        }
+    }
 }

@@ -54,21 +54,6 @@ examples! {
     crdts = "../../../client/examples/crdts.rs";
 }
 
-/// The examples of release 0.1.0: programs written against it compile and work.
-mod released {
-    use super::{Cluster, client};
-
-    examples! {
-        programs_of_the_first_release_work:
-        append = "append.rs";
-        exactly_once_producer = "exactly_once_producer.rs";
-        tail_with_resume = "tail_with_resume.rs";
-        fenced_writer = "fenced_writer.rs";
-        bounded_follower_read = "bounded_follower_read.rs";
-        which_level = "which_level.rs";
-    }
-}
-
 fn client(cluster: &Cluster) -> Client {
     let nodes = (0..3).map(|n| cluster.url(n));
     let timeout = Duration::from_secs(60);

@@ -477,7 +477,7 @@ class Client:
         bookmark: str | None,
         on_unmet: str,
         incarnation: int | None,
-        patience: float | None,
+        resume_timeout: float | None,
         skip_trimmed: bool,
     ) -> Feed: ...
     def lock(self, name: str, lease: float, wait: float | None, holder: str) -> Lock: ...

@@ -311,7 +311,7 @@ class CursorInfo:
     dead_letter_log: str | None = None
     """Where the last one was moved."""
     jobs: CursorJobs | None = None
-    """`None` if the node runs a release before 0.10.0."""
+    """`None` if the node does not report it."""
 
 
 @dataclass(frozen=True)

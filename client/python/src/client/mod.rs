@@ -333,7 +333,7 @@ impl Client {
         bookmark: Option<&str>,
         on_unmet: &str,
         incarnation: Option<Number>,
-        patience: Option<Seconds>,
+        resume_timeout: Option<Seconds>,
         skip_trimmed: bool,
     ) -> PyResult<Feed> {
         let client = self.sdk()?;
@@ -344,7 +344,7 @@ impl Client {
         };
         let mut tail = start!(tail, from_offset, from_timestamp_ms, last)
             .consistency(consistency)
-            .patience(patience.map(|patience| patience.0));
+            .resume_timeout(resume_timeout.map(|timeout| timeout.0));
         if skip_trimmed {
             tail = tail.on_trimmed(OnTrimmed::Skip);
         }

@@ -43,9 +43,7 @@ impl Keeper {
 
 impl Open {
     fn give_back_unbegun(&mut self) {
-        // An earlier cluster would count that as an attempt.
         if self.left.is_some()
-            && self.takes_untried
             && let Some(from) = self.progress.return_rest(KEEP_UNBEGUN)
         {
             self.give_back(Back { span: from..u64::MAX, delay: Duration::ZERO, untried: true });

@@ -18,8 +18,6 @@ pub enum Lane {
     /// It answers all of them, the last one first.
     #[default]
     Serves,
-    /// It runs an older release without this RPC.
-    Missing,
     /// It asks for a call of its own for each read.
     SendsOff,
     /// It does not answer.
@@ -34,14 +32,11 @@ impl Node {
     pub(super) fn serve_lane(
         self,
         requests: Streaming<wire::ReadManyRequest>,
-    ) -> Result<Response<Out<wire::ReadManyResponse>>, Status> {
+    ) -> Response<Out<wire::ReadManyResponse>> {
         self.shared.control().lanes += 1;
-        if self.shared.control().lane == Lane::Missing {
-            return Err(Status::unimplemented("scripted: an old node"));
-        }
         let (sender, receiver) = mpsc::unbounded_channel();
         tokio::spawn(self.lane(requests, sender));
-        Ok(Response::new(out(receiver)))
+        Response::new(out(receiver))
     }
 
     async fn lane(
@@ -63,7 +58,7 @@ impl Node {
             for wire::TaggedRead { tag, read, timeout_ms, get, .. } in request.reads {
                 assert!(timeout_ms > 0, "a client always has a deadline");
                 let result = match lane {
-                    Lane::Serves | Lane::Missing | Lane::CannotRead(_) => match get {
+                    Lane::Serves | Lane::CannotRead(_) => match get {
                         Some(get) => self.serve_get(&get).map(Answer::Rows).or_else(refusal),
                         None => self.whole(read.unwrap()).await,
                     },

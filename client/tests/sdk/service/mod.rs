@@ -1,6 +1,7 @@
 //! One scripted node: a `LogService` on the shared state.
 
 mod appends;
+pub mod identity;
 pub mod lane;
 mod reads;
 mod tables;
@@ -221,7 +222,7 @@ impl LogService for Node {
     ) -> Result<Response<wire::EndProducerResponse>, Status> {
         self.shared.check_up(self.at)?;
         if !self.shared.control().ends_producers {
-            return Err(Status::unimplemented("scripted: an old node"));
+            return Err(Status::unimplemented("scripted: a refusal"));
         }
         self.shared.check_leader(self.at).map_err(status)?;
         let known = {
@@ -322,7 +323,7 @@ impl LogService for Node {
         request: Request<Streaming<wire::ReadManyRequest>>,
     ) -> Result<Response<Self::ReadManyStream>, Status> {
         let node = Self { at: self.at, shared: self.shared.clone() };
-        node.serve_lane(request.into_inner())
+        Ok(node.serve_lane(request.into_inner()))
     }
 
     async fn get_keys(
@@ -338,7 +339,7 @@ impl LogService for Node {
         &self,
         _: Request<Streaming<wire::TailManyRequest>>,
     ) -> Result<Response<Self::TailManyStream>, Status> {
-        Err(Status::unimplemented("scripted: an old node"))
+        Err(Status::unimplemented("not needed here"))
     }
 
     type ScanTableStream = Out<wire::ScanTableResponse>;
@@ -347,42 +348,42 @@ impl LogService for Node {
         &self,
         _: Request<wire::ScanTableRequest>,
     ) -> Result<Response<Self::ScanTableStream>, Status> {
-        Err(Status::unimplemented("scripted: an old node"))
+        Err(Status::unimplemented("not needed here"))
     }
 
     async fn set_table_limits(
         &self,
         _: Request<wire::SetTableLimitsRequest>,
     ) -> Result<Response<wire::SetTableLimitsResponse>, Status> {
-        Err(Status::unimplemented("scripted: an old node"))
+        Err(Status::unimplemented("not needed here"))
     }
 
     async fn delete_rows(
         &self,
         _: Request<wire::DeleteRowsRequest>,
     ) -> Result<Response<wire::DeleteRowsResponse>, Status> {
-        Err(Status::unimplemented("scripted: an old node"))
+        Err(Status::unimplemented("not needed here"))
     }
 
     async fn set_attributes(
         &self,
         _: Request<wire::SetAttributesRequest>,
     ) -> Result<Response<wire::SetAttributesResponse>, Status> {
-        Err(Status::unimplemented("scripted: an old node"))
+        Err(Status::unimplemented("not needed here"))
     }
 
     async fn assign_partition(
         &self,
         _: Request<wire::AssignPartitionRequest>,
     ) -> Result<Response<wire::AssignPartitionResponse>, Status> {
-        Err(Status::unimplemented("scripted: an old node"))
+        Err(Status::unimplemented("not needed here"))
     }
 
     async fn commit_cursor(
         &self,
         _: Request<wire::CommitCursorRequest>,
     ) -> Result<Response<wire::CommitCursorResponse>, Status> {
-        Err(Status::unimplemented("scripted: an old node"))
+        Err(Status::unimplemented("not needed here"))
     }
 
     type TailStream = Out<wire::ReadResponse>;

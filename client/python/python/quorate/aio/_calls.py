@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Iterable
-from types import EllipsisType
 
 from .. import _native
 from .._native import Appended, Position
@@ -211,13 +210,12 @@ class Calls:
         incarnation: int | None = None,
         resume_timeout: float | None = 60.0,
         skip_trimmed: bool = False,
-        patience: float | EllipsisType | None = ...,
     ) -> Reader:
         """Follows a log: returns records as they are appended, starting at the end of the log or where you specify.
 
         It resumes when nodes fail and leaders change, and raises an error if that takes longer than `resume_timeout`
-        seconds (`None`: never; `patience` is an alias). If records were trimmed before it got to them, it raises
-        `Trimmed`, or skips them if `skip_trimmed` is set. The other arguments are those of `read`.
+        seconds (`None`: never). If records were trimmed before it got to them, it raises `Trimmed`, or skips them if
+        `skip_trimmed` is set. The other arguments are those of `read`.
 
         >>> await client.append("orders", ["first", "second"])
         Appended(first_offset=0, next_offset=2)
@@ -241,7 +239,7 @@ class Calls:
                 bookmark,
                 on_unmet,
                 incarnation,
-                resume_timeout if patience is ... else patience,
+                resume_timeout,
                 skip_trimmed,
             ),
             Notices(self._client, log),
@@ -280,8 +278,7 @@ class Calls:
 
         Rows without a `ttl` of their own expire `default_ttl` seconds after they were written.
 
-        It raises `LogExists` if an ordinary log has the name, even with `if_absent`, and an error of the kind
-        `"UNSUPPORTED"` while a node runs a release without tables.
+        It raises `LogExists` if an ordinary log has the name, even with `if_absent`.
         """
         return await wait(self._logs.create_table(name, if_absent, level, retention, limits, default_ttl))
 
@@ -360,7 +357,7 @@ class Calls:
     async def list_available_logs(self, prefix: str = "") -> AvailableLogs:
         """Like `list_logs`, but leaves out the groups that stay unavailable for half of the timeout, and names them.
 
-        A log that is not listed may exist in one of those groups. Nodes before release 0.9.0 leave no group out.
+        A log that is not listed may exist in one of those groups.
 
         >>> listed = await client.list_available_logs("ord")
         >>> [log.name for log in listed.logs], listed.missing_groups

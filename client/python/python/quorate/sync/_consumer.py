@@ -143,10 +143,7 @@ class Delivery:
         return self._reports.during(self._delivery.reject(record, _describe(error)))
 
     def postpone(self, record: ReadRecord | None = None, *, delay: float) -> None:
-        """Like `give_back`, but this delivery does not count as an attempt. It is for a job that can't run yet.
-
-        It raises an error of the kind `"UNSUPPORTED"` if the cluster is below format level 15.
-        """
+        """Like `give_back`, but this delivery does not count as an attempt. For a job that can't run yet."""
         self._reports.during(self._delivery.postpone(record, delay))
 
     def untried(self) -> None:
