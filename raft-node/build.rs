@@ -7,9 +7,6 @@ use std::env;
 
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
-    if env::var_os("CARGO_FEATURE_ROCKSDB").is_none() {
-        return;
-    }
     println!("cargo:rerun-if-env-changed=ROCKSDB_LIB_DIR");
     if let Some(folder) = env::var_os("ROCKSDB_LIB_DIR") {
         println!("cargo:rustc-link-arg=-Wl,-rpath,{}", folder.display());

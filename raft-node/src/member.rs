@@ -95,7 +95,7 @@ pub struct Listed {
     /// Never in group 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub placed: Option<Placed>,
-    /// Only in group 0, and from format level 15 on.
+    /// Only in group 0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub goal: Option<Goal>,
 }

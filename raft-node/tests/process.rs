@@ -388,5 +388,6 @@ fn the_version_names_the_profile() {
     let profile = node.parent().unwrap().file_name().unwrap().to_str().unwrap();
     let output = Command::new(node).arg("--version").output().unwrap();
     let want = format!("quorate-node {} (profile {profile})\n", env!("CARGO_PKG_VERSION"));
-    assert_eq!(String::from_utf8_lossy(&output.stdout), want);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.starts_with(&want), "{printed}");
 }

@@ -1,7 +1,7 @@
 //! The alarm `clock_wrong`: this node, or a group that it leads, is far from the agreed time, or there is none.
 
 use quorate_proto::{groups::name_groups, time::WRONG_MS};
-use quorate_state_machine::{clock::Stamp, level::FormatLevel};
+use quorate_state_machine::clock::Stamp;
 use quorate_tls::material::date;
 
 use super::{alarm::AlarmKind, archives::rounded, rules::About};
@@ -16,8 +16,6 @@ use crate::{
 enum Cause {
     /// Most clocks were ahead once.
     Ahead,
-    /// Its format level has no jumps.
-    CatchingUp,
     /// The jump is too long for the nodes to decide.
     AwaitsOperator,
 }
@@ -62,10 +60,6 @@ pub(super) fn of_groups(led: &[(Group, Stamp)]) -> Option<(About, String)> {
             "New records in {groups} are dated {error} too late, because clocks were ahead earlier. \
              Dates can't go back, so they advance at half speed until they are right."
         ),
-        Cause::CatchingUp => format!(
-            "New records in {groups} are dated {error} too early, and the format level allows no \
-             jump. Upgrade all nodes; with upgrade.hold, also run `quorate upgrade finish`."
-        ),
         Cause::AwaitsOperator => format!(
             "The nodes agree that it is {}, which is {error} after the dates of new records in \
              {groups}. If the nodes are right, run `quorate clock accept`.",
@@ -77,6 +71,10 @@ pub(super) fn of_groups(led: &[(Group, Stamp)]) -> Option<(About, String)> {
 
 /// How far the date of an entry with this stamp would be from the stamp's time, if that matters.
 fn error(group: &Group, stamp: Stamp) -> Option<(Cause, u64)> {
+    // Without an agreed time, or before the raise, no entry would correct the clock.
+    if stamp.trust.is_none() || group.state().is_below_floor() {
+        return None;
+    }
     let view = match group.view() {
         Ok(view) => view,
         Err(error) => {
@@ -84,16 +82,8 @@ fn error(group: &Group, stamp: Stamp) -> Option<(Cause, u64)> {
             return None;
         }
     };
-    let jumps = view.level() >= FormatLevel::SERVICE;
-    if jumps && stamp.trust.is_none() {
-        return None;
-    }
     let clock = view.clock_after(stamp);
-    let cause = match clock > stamp.time {
-        true => Cause::Ahead,
-        false if jumps => Cause::AwaitsOperator,
-        false => Cause::CatchingUp,
-    };
+    let cause = if clock > stamp.time { Cause::Ahead } else { Cause::AwaitsOperator };
     let error_ms = clock.0.abs_diff(stamp.time.0);
     (error_ms > WRONG_MS).then_some((cause, error_ms))
 }

@@ -8,7 +8,6 @@ use quorate_proto::v1::{
 };
 use quorate_state_machine::{
     command::{Append, AppendPart},
-    level::FormatLevel,
     limits,
     outcome::{Appended, Outcome},
     planted,
@@ -22,22 +21,19 @@ use super::{
     cursors,
     errors::ApiError,
     intake::{self, Intake, Sent},
-    levels, receipts, tables,
+    receipts, tables,
 };
 use crate::runtime;
 
-/// Checks the only part of an append. The caller submits it without waiting for anything else,
+/// Checks the only part of an append. The caller waits for nothing but the floor before it submits it,
 /// because an unpacked batch counts against no limit in between.
-pub(super) async fn part(
-    context: &Context,
-    wire: WirePart,
-) -> Result<(GroupId, AppendPart), ApiError> {
+pub(super) fn part(context: &Context, wire: WirePart) -> Result<(GroupId, AppendPart), ApiError> {
     let _reserved = intake::reserve(context, &wire.packed)?;
-    any_part(context, wire, false).await
+    any_part(context, wire, false)
 }
 
 /// Checks one part of an append. The caller has reserved the memory for unpacking it.
-async fn any_part(
+fn any_part(
     context: &Context,
     mut wire: WirePart,
     is_guard: bool,
@@ -46,32 +42,15 @@ async fn any_part(
     let conditions = wire.conditions.take().unwrap_or_default();
     let (producer, counting) = conditions.producer.map(producer).transpose()?.unzip();
     let counting = counting.flatten();
-    let (batch, level) = match is_guard {
-        true => (Batch::empty(), FormatLevel::FIRST),
+    let batch = match is_guard {
+        true => Batch::empty(),
         false => {
             let intake = Intake { context, group };
             let for_table = conditions.table || !conditions.keys.is_empty();
             intake.check(Sent::appended(wire)?, || !for_table && intake.may_pack(&log))?
         }
     };
-    if batch.fields.has_large_record {
-        Box::pin(levels::needs_for_large_record(context, group)).await?;
-    }
-    let (level, what) = match level {
-        FormatLevel::SAFEGUARDS if batch.fields.has_ttl => (level, "a time to live"),
-        FormatLevel::SAFEGUARDS => (level, "a record with more than 64 headers or 64 KiB of them"),
-        _ if counting.is_some() => (FormatLevel::KAFKA, "a producer that counts records"),
-        FormatLevel::KAFKA => (level, "a record with a timestamp or a null value"),
-        _ => (level, "a record that deletes its key"),
-    };
-    if level > FormatLevel::FIRST {
-        // Boxed, or the future of each append would be as large as this one.
-        Box::pin(levels::needs(context, group, level, what)).await?;
-    }
     let keys = tables::conditions(conditions.table, conditions.keys)?;
-    // Only apply can tell a retry from a new append, so a lower level ignores the condition, as older nodes do.
-    let sole_partition = conditions.sole_partition
-        && context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
     let part = AppendPart {
         log,
         expected_offset: conditions.expected_offset.map(Offset),
@@ -80,12 +59,9 @@ async fn any_part(
         counting,
         incarnation: conditions.incarnation.map(Incarnation),
         keys,
-        sole_partition,
+        sole_partition: conditions.sole_partition,
         batch,
     };
-    if part.keys.is_some() {
-        Box::pin(tables::needs_level_of(context, group, &part)).await?;
-    }
     if planted::is("key_condition_outside_apply") {
         tables::conditions_by_leader(context, group, &part)?;
     }
@@ -205,13 +181,13 @@ pub(super) async fn append(
 ) -> Result<AppendResponse, ApiError> {
     let acknowledge = Acknowledge { ack: copies::level(request.ack)?, receipt: request.receipt };
     let wire = request.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;
-    let (group, part) = part(context, wire).await?;
+    let (group, part) = part(context, wire)?;
     if planted::is("expected_offset_by_leader") {
         expected_offset_by_leader(context, group, &part)?;
     }
     let (bytes, started) = (part.batch.body.plain_len(), runtime::now());
     #[cfg(feature = "planted")]
-    if planted::is("batch_split_on_retry")
+    if planted::process::planted() == Some("batch_split_on_retry")
         && let Some(done) =
             super::torn_batch::append(context, &caller, group, &part, deadline).await?
     {
@@ -240,7 +216,7 @@ pub(super) async fn append_multi(
     let reserved = intake::reserve(context, request.parts.iter().flat_map(|part| &part.packed))?;
     for wire in request.parts {
         let is_guard = has_records && tables::is_guard(&wire);
-        let (group, part) = any_part(context, wire, is_guard).await?;
+        let (group, part) = any_part(context, wire, is_guard)?;
         match &home {
             Some((name, first)) if *first != group => {
                 return Err(ApiError::cross_group(
@@ -258,8 +234,7 @@ pub(super) async fn append_multi(
     limits::check_entry_bytes(entry_bytes)?;
     let (_, group) =
         home.ok_or_else(|| ApiError::invalid("the append has no parts; it needs at least one"))?;
-    levels::needs_for_bytes(context, group, entry_bytes).await?;
-    let acks = cursors::acks(context, group, &parts, request.acknowledgements).await?;
+    let acks = cursors::acks(context, group, &parts, request.acknowledgements)?;
     drop(reserved);
     let command = Append { parts, acks };
     let started = runtime::now();

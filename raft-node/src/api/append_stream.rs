@@ -139,14 +139,15 @@ async fn submit(
     let append = request.append.ok_or_else(|| ApiError::invalid("the request has no `append`"))?;
     let acknowledge = Acknowledge { ack: copies::level(append.ack)?, receipt: append.receipt };
     let wire = append.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;
-    let (group, part) = append::part(context, wire).await?;
-    let (bytes, started) = (part.batch.body.plain_len(), runtime::now());
-    let rules = GroupRules::of(context, group);
-    let submitted = context.submit(group, caller.asks(Append::one(part)))?;
     let deadline = match append.timeout_ms {
         0 => longest,
         ms => Deadline::after_progress(Duration::from_millis(ms).min(longest.left())),
     };
+    let (group, part) = append::part(context, wire)?;
+    context.await_writable(group, deadline).await?;
+    let (bytes, started) = (part.batch.body.plain_len(), runtime::now());
+    let rules = GroupRules::of(context, group);
+    let submitted = context.submit(group, caller.asks(Append::one(part)))?;
     Ok(Pending::Waiting(Waiting { submitted, rules, deadline, bytes, started, acknowledge }))
 }
 

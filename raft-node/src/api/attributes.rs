@@ -6,21 +6,16 @@ use quorate_proto::v1 as wire;
 use quorate_state_machine::{
     attributes::{Attributes, Versioned},
     command::SetAttributes,
-    level::FormatLevel,
     outcome::LogDescription,
-    types::{GroupId, Incarnation},
+    types::Incarnation,
 };
 
 use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    levels, logs,
+    logs,
 };
-
-pub(super) async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> {
-    levels::needs(context, group, FormatLevel::KAFKA, "a log with attributes").await
-}
 
 pub(super) fn from_wire(wire: wire::Attributes) -> Result<Attributes, ApiError> {
     let mut entries = BTreeMap::new();
@@ -57,7 +52,6 @@ pub(super) async fn set(
         incarnation: request.incarnation.map(Incarnation),
         expected_version: request.expected_version,
     };
-    needs_level(context, group).await?;
     let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(wire::SetAttributesResponse { position, stamp, log: Some(logs::info(group, &log)) })

@@ -5,10 +5,10 @@ use quorate_proto::{
     time::WRONG_MS,
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{command::AcceptTime, level::FormatLevel};
+use quorate_state_machine::command::AcceptTime;
 use quorate_tls::material::date;
 
-use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError, levels, read};
+use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError, read};
 use crate::raft::group::Role;
 
 impl Admin {
@@ -23,7 +23,6 @@ impl Admin {
         if group.role() != Role::Leader {
             return Err(ApiError::not_leader(group.leader(), Effect::None));
         }
-        levels::needs(context, group.id, FormatLevel::SERVICE, "a jump of its clock").await?;
         let view = read::view(context, group.id, None, deadline).await?.state;
         let stamp = context.replicas.get(group.id)?.stamps.now();
         if stamp.trust.is_none() {

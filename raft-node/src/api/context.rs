@@ -331,7 +331,7 @@ impl Context {
         Ok((name, group))
     }
 
-    /// Admits and queues a command.
+    /// Admits and queues a command. The caller has passed [`Self::await_writable`].
     ///
     /// # Errors
     /// The node is stopping or overloaded, or lacks the group. The command has no effect then.
@@ -381,6 +381,7 @@ impl Context {
         command: Authorized<A>,
         mut deadline: Deadline,
     ) -> Result<(Outcome, A), ApiError> {
+        self.await_writable(group, deadline).await?;
         let rules = GroupRules::of(self, group);
         let done = self.submit(group, command)?.outcome(self, &mut deadline).await;
         done.map_err(|error| rules.review(error.in_group(group)))

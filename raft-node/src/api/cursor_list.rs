@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 
 use quorate_proto::{
     cursor_pages::{self, CursorPage, PageEnd},
-    refusals,
     route::Layout,
     v1::{
         ListCursorsRequest, ListCursorsResponse, ListedCursor, log_service_client::LogServiceClient,
@@ -21,7 +20,7 @@ use quorate_state_machine::{
     read::CursorDescription,
     types::{GroupId, LogName},
 };
-use tonic::{Code, Request, Response, Status, transport::Channel};
+use tonic::{Request, Response, Status, transport::Channel};
 
 use super::{
     access::Caller,
@@ -85,20 +84,12 @@ fn check(request: &ListCursorsRequest) -> Result<(), ApiError> {
     Ok(())
 }
 
-/// A replica of an earlier release must not count as an outage of its groups. The caller can do without this call.
 async fn relay(
     channel: Channel,
     request: Request<ListCursorsRequest>,
 ) -> Result<Response<ListCursorsResponse>, Status> {
     let mut replica = LogServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
-    replica.list_cursors(request).await.map_err(|status| {
-        if status.code() != Code::Unimplemented || refusals::detail_of(&status).is_some() {
-            return status;
-        }
-        let message = "ListCursors needs release 0.10.0 on all nodes; until they are upgraded, use \
-                       ListLogs and DescribeCursors";
-        ApiError::unsupported(message).into()
-    })
+    replica.list_cursors(request).await
 }
 
 /// The part of a request that the groups on this node answer. It reads the disk.

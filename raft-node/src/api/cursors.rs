@@ -17,7 +17,6 @@ use quorate_state_machine::{
         Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start,
         TRANSACTION_PREFIX, is_consumer,
     },
-    level::FormatLevel,
     limits::{MAX_ACKS, MAX_CURSOR_STATE_BYTES, MAX_WORKER_BYTES, check_page_size},
     outcome::Accepted,
     read::CursorDescription,
@@ -28,7 +27,7 @@ use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    idle_claims, levels, read, refill,
+    idle_claims, read, refill,
 };
 use crate::observe::metrics::Name;
 
@@ -51,16 +50,6 @@ fn id(
     let (log, group) = context.locate(log)?;
     let name = CursorName::new(cursor)?;
     Ok((group, CursorId { log, name, incarnation: incarnation.map(Incarnation) }))
-}
-
-async fn needs_level(context: &Context, group: GroupId) -> Result<(), ApiError> {
-    levels::needs(context, group, FormatLevel::CURSORS, "a cursor").await
-}
-
-/// Whether the group counts deliveries precisely. Until then, workers continue without that.
-fn counts_precisely(context: &Context, group: GroupId) -> bool {
-    let replica = context.replicas.get(group);
-    replica.is_ok_and(|replica| replica.group().state().level() >= FormatLevel::DELIVERIES)
 }
 
 pub(super) fn mode(mode: i32) -> Result<Mode, ApiError> {
@@ -124,16 +113,13 @@ fn ack(context: &Context, wire: Acknowledgement) -> Result<(GroupId, CursorId, A
 }
 
 /// The acknowledgements of an append of at least one part to logs of `group`.
-pub(super) async fn acks(
+pub(super) fn acks(
     context: &Context,
     group: GroupId,
     parts: &[AppendPart],
     wire: Vec<Acknowledgement>,
 ) -> Result<Vec<(CursorId, Ack)>, ApiError> {
     at_most("the number of acknowledgements", wire.len() as u64, MAX_ACKS as u64)?;
-    if !wire.is_empty() {
-        needs_level(context, group).await?;
-    }
     let acks = wire.into_iter().map(|wire| {
         if wire.untried_from.is_some() {
             return Err(ApiError::invalid("`untried_from` can't be combined with an append"));
@@ -147,9 +133,7 @@ pub(super) async fn acks(
             return Err(ApiError::invalid("`dead_letter_log` names no part of this append"));
         }
         let (of, id, mut ack) = ack(context, wire)?;
-        if context.replicas.get(group)?.group().state().level() >= FormatLevel::SEALS {
-            ack.dead_letter_log = target.map(|part| part.log.clone());
-        }
+        ack.dead_letter_log = target.map(|part| part.log.clone());
         match of == group {
             true => Ok((id, ack)),
             false => {
@@ -183,21 +167,18 @@ pub(super) async fn claim(
         Some(new) => Some((mode(new.mode)?, start(new.start)?)),
         None => None,
     };
-    needs_level(context, group).await?;
-    let has_level = context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
     let ask = Ask {
         attempt,
         worker: request.worker.into(),
         lease_ms: if request.lease_ms == 0 { LEASE_MS } else { request.lease_ms },
         max_records: if request.max_records == 0 { MAX_RECORDS } else { request.max_records },
-        max_deliveries: Some(request.max_deliveries)
-            .filter(|most| *most > 0 && counts_precisely(context, group)),
-        compacted: request.compacted && has_level,
+        max_deliveries: Some(request.max_deliveries).filter(|most| *most > 0),
+        compacted: request.compacted,
         create,
     };
     let log = id.log.clone();
     let command = caller.asks(ClaimRecords { id, ask });
-    let idle = match has_level && is_consumer(&request.cursor) {
+    let idle = match is_consumer(&request.cursor) {
         true => idle_claims::answer(context, group, &command, deadline).await?,
         false => None,
     };
@@ -235,7 +216,7 @@ pub(super) async fn claim(
     } = *claimed;
     let is_idle = mode == Mode::Shared && claim.is_none();
     let full = is_idle && next < outcome.next_offset;
-    if is_idle && has_level && holder.is_some() {
+    if is_idle && holder.is_some() {
         retry_ms = retry_ms.map(|ms| ms.min(IDLE_CHECK_MS));
     }
     let handed = handed.into_iter().map(|handed| HandedSpan {
@@ -251,7 +232,7 @@ pub(super) async fn claim(
         // A worker waits for the record at this offset, so it must not exist yet.
         next_offset: if full { outcome.next_offset.0 } else { next.0 },
         full,
-        takes_untried: has_level,
+        takes_untried: true,
         partitions,
         skips_compacted,
         state,
@@ -285,20 +266,14 @@ pub(super) async fn acknowledge(
     }
     let untried_from = wire.untried_from.map(Offset);
     let (group, id, mut ack) = ack(context, wire)?;
-    if context.replicas.get(group)?.group().state().level() >= FormatLevel::SAFEGUARDS {
-        ack.dead_letter_log = dead_letter_log;
-    }
+    ack.dead_letter_log = dead_letter_log;
     let Ack { claim, lease_ms, .. } = ack;
     if untried_from.is_some() && ack != (Ack { claim, lease_ms, release: true, ..Ack::default() }) {
         return Err(ApiError::invalid(
             "`untried_from` needs `release`, without `done`, `back`, `delay_ms` and `state`",
         ));
     }
-    needs_level(context, group).await?;
-    if ack.untried {
-        levels::needs(context, group, FormatLevel::SERVICE, "postponing a record").await?;
-    }
-    let command = match untried_from.filter(|_| counts_precisely(context, group)) {
+    let command = match untried_from {
         Some(untried_from) => caller.asks(Release { id, claim, untried_from }),
         None => caller.asks(Acknowledge { id, ack }),
     };
@@ -402,7 +377,6 @@ pub(super) async fn set(
     let to = request.to.map(|to| start(Some(to))).transpose()?;
     let hold = request.hold.map(|hold| Hold { bytes: hold.max_bytes, age_ms: hold.max_age_ms });
     let mode = mode(request.mode)?;
-    needs_level(context, group).await?;
     let (log, name) = (id.log.clone(), id.name.clone());
     let command = SetCursor { id, mode, to, hold };
     // Looked up first: after the change, a refusal without effect would be false.
@@ -439,10 +413,7 @@ pub(super) async fn commit(
         request.commit.ok_or_else(|| ApiError::invalid("there is no commit in the request"))?;
     let state = request.state;
     at_most("the number of bytes in `state`", state.len() as u64, MAX_CURSOR_STATE_BYTES as u64)?;
-    levels::needs(context, group, FormatLevel::KAFKA, "committing a cursor").await?;
-    let has_level = context.replicas.get(group)?.group().state().level() >= FormatLevel::SERVICE;
-    let decided = request.decided.filter(|_| has_level);
-    let decided = decided.map(|wire| Decided { replaces_epoch: wire.replaces_epoch });
+    let decided = request.decided.map(|wire| Decided { replaces_epoch: wire.replaces_epoch });
     let log = id.log.clone();
     let command = CommitCursor { id, offset: Offset(offset), epoch, state, decided };
     let mut done = context.execute(group, caller.asks(command), deadline).await;
@@ -461,7 +432,6 @@ pub(super) async fn delete(
     deadline: Deadline,
 ) -> Result<DeleteCursorResponse, ApiError> {
     let (group, id) = id(context, &request.log, &request.cursor, request.incarnation)?;
-    needs_level(context, group).await?;
     let command = DeleteCursor { id };
     let (outcome, (incarnation, existed)) =
         context.execute(group, caller.asks(command), deadline).await?;

@@ -14,16 +14,14 @@ use quorate_proto::{
         DrainMemberRequest, DrainRequest, DrainResponse, MembersResponse, RecordDrainRequest,
     },
     raft::v1::leadership_call,
-    refusals,
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{level::FormatLevel, planted, types::GroupId};
-use tonic::Request;
+use quorate_state_machine::{planted, types::GroupId};
 
 use super::{
     context::{Context, Deadline},
     errors::ApiError,
-    leadership, levels, members,
+    leadership, members,
 };
 use crate::{
     hand_over::{self, Cause, Failure},
@@ -174,7 +172,6 @@ pub(super) async fn record(
     context: &Context,
     request: RecordDrainRequest,
 ) -> Result<MembersResponse, ApiError> {
-    levels::needs(context, GroupId(0), FormatLevel::SEALS, "recording a drain").await?;
     let RecordDrainRequest { node_id, drained, force, if_log_index } = request;
     let edit = |mut members: Members| async move {
         if if_log_index.is_some_and(|index| index != members.log_index.0) {
@@ -196,41 +193,19 @@ pub(super) async fn record(
 /// Has the leader of group 0 change the record of this node.
 async fn ask_leader(context: &Context, request: RecordDrainRequest) -> Result<(), ApiError> {
     let request = RecordDrainRequest { node_id: context.node_id, ..request };
-    let leader = context.replicas.first().group().leader();
-    if let Some(leader) = leader.filter(|leader| leader.id != context.node_id) {
-        let call = leadership_call::Request::RecordDrain(request);
-        match leadership::pass_on::<MembersResponse>(
-            context,
-            leader.id,
-            call,
-            Deadline::within(ASK_FOR),
-        )
-        .await
-        {
-            Ok(Some(_)) => return Ok(()),
-            Err(needed) if needed.0.kind() == ErrorKind::Conflict => return Err(needed),
-            Err(error) => return Err(undecided(&error.0.message)),
-            // A release before 0.10.0 has this call only at its client port.
-            Ok(None) => {}
-        }
-    }
-    let dialer = &context.peer_facts.client().options().dialer;
-    let Some(mut leader) = members::first_leader(context, dialer)? else {
-        return Deadline::within(ASK_FOR)
-            .run(record(context, request), Effect::None)
-            .await
-            .map(drop);
+    let deadline = Deadline::within(ASK_FOR);
+    let Some(leader) = context.replicas.first().group().leader() else {
+        return Err(ApiError::of(ErrorKind::Unavailable, "group 0 has no leader right now"));
     };
-    let mut request = Request::new(request);
-    request.set_timeout(ASK_FOR);
-    context.access.sign(context, &mut request);
-    leader.record_drain(request).await.map(drop).map_err(|status| {
-        let is_needed = status.code() == refusals::code(&ApiError::of(ErrorKind::Conflict, "").0);
-        match is_needed {
-            true => ApiError::of(ErrorKind::Conflict, status.message()),
-            false => undecided(status.message()),
-        }
-    })
+    if leader.id == context.node_id {
+        return deadline.run(record(context, request), Effect::None).await.map(drop);
+    }
+    let call = leadership_call::Request::RecordDrain(request);
+    match leadership::pass_on::<MembersResponse>(context, leader.id, call, deadline).await {
+        Ok(_) => Ok(()),
+        Err(needed) if needed.0.kind() == ErrorKind::Conflict => Err(needed),
+        Err(error) => Err(undecided(&error.0.message)),
+    }
 }
 
 fn undecided(why: &str) -> ApiError {
@@ -274,22 +249,12 @@ async fn decide(context: &Context, force: bool) -> Result<(), ApiError> {
     if !force {
         check_restart(context).await?;
     }
-    let first = context.replicas.first().group();
-    if first.state().level() >= FormatLevel::SEALS {
-        let request = RecordDrainRequest { drained: true, force, ..Default::default() };
-        return ask_leader(context, request).await.or_else(|error| match force {
-            // The others see it in this node's Hellos.
-            true => Ok(()),
-            false => Err(error),
-        });
-    } else if force {
-        return Ok(());
-    }
-    // Older releases would drop the record. Each node says so before it asks, so at most one of two succeeds.
-    context.disk.builds.set_drained(true);
-    let checked = check(context, context.node_id, &first.members()).await;
-    context.disk.builds.set_drained(checked.is_ok() || context.drained.until().is_some());
-    checked
+    let request = RecordDrainRequest { drained: true, force, ..Default::default() };
+    ask_leader(context, request).await.or_else(|error| match force {
+        // The others see it in this node's Hellos.
+        true => Ok(()),
+        false => Err(error),
+    })
 }
 
 /// Drains any member, or ends its drain.
@@ -307,13 +272,7 @@ pub(super) async fn drain_member(
         return Err(ApiError::invalid(format!("node {node} is not a member")));
     }
     let call = leadership_call::Request::Drain(request);
-    leadership::pass_on(context, node, call, deadline).await?.ok_or_else(|| {
-        let message = format!(
-            "node {node} runs a release that can be drained only at its own client address. Stop it \
-             with SIGTERM instead, which hands its groups over"
-        );
-        ApiError::of(ErrorKind::Unsupported, message)
-    })
+    leadership::pass_on(context, node, call, deadline).await
 }
 
 /// Drains this node, or ends its drain.
@@ -325,9 +284,7 @@ pub(super) async fn drain(
     if request.end {
         let _one = context.drained.asking.lock().await;
         set(context, None);
-        if context.replicas.first().group().state().level() >= FormatLevel::SEALS
-            && let Err(error) = ask_leader(context, RecordDrainRequest::default()).await
-        {
+        if let Err(error) = ask_leader(context, RecordDrainRequest::default()).await {
             tracing::info!("the end of the drain is recorded later: {}", error.0.message);
         }
         return Ok(DrainResponse { until_ms: 0 });

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 use quorate_proto::cluster::WRONG_CLUSTER;
 use quorate_proto::v1::{
     Consistency, DescribeLogRequest, DescribeLogResponse, ErrorKind, GetKeysRequest,
-    GetKeysResponse, OnUnmet, ReadHeader, ReadRequest, log_service_client::LogServiceClient,
+    GetKeysResponse, OnUnmet, ReadRequest, log_service_client::LogServiceClient,
 };
 use quorate_state_machine::types::GroupId;
 use tonic::{Code, Request, Status, transport::Channel};
@@ -173,8 +173,7 @@ pub(super) async fn read(
         Ok((first, stream))
     }
     .await;
-    let (mut first, rest) = record(context, group, permit, first, why)?;
-    complete(first.header.as_mut());
+    let (first, rest) = record(context, group, permit, first, why)?;
     let header = first.header.clone().unwrap_or_default();
     let stream = futures::stream::once(std::future::ready(Ok(first))).chain(rest);
     Ok((Box::pin(stream), header))
@@ -191,9 +190,7 @@ pub(super) async fn describe(
     let message =
         DescribeLogRequest { consistency: for_the_leader(message.consistency), ..message };
     let answer = client.describe_log(request(context, message, deadline)).await;
-    let mut answer = record(context, group, permit, answer, why)?.into_inner();
-    complete(answer.header.as_mut());
-    Ok(answer)
+    Ok(record(context, group, permit, answer, why)?.into_inner())
 }
 
 pub(super) async fn get(
@@ -207,11 +204,4 @@ pub(super) async fn get(
     let message = GetKeysRequest { consistency: for_the_leader(message.consistency), ..message };
     let answer = client.get_keys(request(context, message, deadline)).await;
     Ok(record(context, group, permit, answer, why)?.into_inner())
-}
-
-/// Leaders of earlier releases leave `age_known` out.
-fn complete(header: Option<&mut ReadHeader>) {
-    if let Some(header) = header {
-        header.age_known = header.age_ms.is_some();
-    }
 }

@@ -9,7 +9,6 @@ use quorate_proto::{
     },
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::level::FormatLevel;
 use tonic::Request;
 
 use super::{
@@ -28,15 +27,10 @@ use crate::{
     replicas::FIRST,
 };
 
-/// Whether the format level lets group 0 record goals.
-fn are_supported(context: &Context) -> bool {
-    context.replicas.first().group().state().level() >= FormatLevel::SERVICE
-}
-
 /// Whether a join is recorded as a goal. With placement it needs none, because every new member of
 /// group 0 gets its share.
 pub(super) fn are_recorded(context: &Context) -> bool {
-    are_supported(context) && context.replicas.placement().is_none()
+    context.replicas.placement().is_none()
 }
 
 /// The committed members of group 0, on its leader.
@@ -107,13 +101,6 @@ impl Admin {
         let context = &self.context;
         let first = context.replicas.first().group();
         let mut before = committed(context, deadline).await?;
-        if !are_supported(context) {
-            return Err(ApiError::unsupported(format!(
-                "goals for members need format level {}. Nothing was changed. Until the upgrade \
-                 is complete, use AddLearner, and ChangeMembers or ChangePlacement",
-                FormatLevel::SERVICE
-            )));
-        }
         let is_placed = context.replicas.placement().is_some();
         // Placement completes its own changes, in which voters stay as learners.
         if before.changing && !is_placed {

@@ -28,6 +28,7 @@ pub(super) async fn answer<A>(
     command: &Authorized<A>,
     deadline: Deadline,
 ) -> Result<Option<Outcome>, ApiError> {
+    context.await_writable(group, deadline).await?;
     let replica = context.replicas.get(group)?;
     // Only the leader knows how far leases have run since the last entry.
     if replica.group().role() != Role::Leader {

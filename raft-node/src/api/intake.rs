@@ -9,7 +9,6 @@ use quorate_packing::{Packed, Packing, UnpackError};
 use quorate_proto::v1::{self as wire, RecordBatch};
 use quorate_state_machine::{
     batch::Body,
-    level::FormatLevel,
     limits,
     types::{Batch, GroupId, LogName},
 };
@@ -126,26 +125,26 @@ pub(super) struct Intake<'a> {
 }
 
 impl Intake<'_> {
-    /// Returns the batch to propose, and the format level that its records need. `may_pack` tells
-    /// whether its log can store packed batches, and is called only if that matters.
+    /// Returns the batch to propose. `may_pack` tells whether its log can store packed batches, and
+    /// is called only if that matters.
     pub(super) fn check(
         self,
         sent: Sent,
         may_pack: impl FnOnce() -> bool,
-    ) -> Result<(Batch, FormatLevel), ApiError> {
+    ) -> Result<Batch, ApiError> {
         let Sent { body, crc32c, size } = sent;
         let plain_bytes = body.plain_len();
-        let (mut batch, level) = match &body {
-            Body::Plain(plain) => Batch::check(plain.clone(), crc32c)?,
+        let mut batch = match &body {
+            Body::Plain(plain) => Batch::validate(plain.clone(), crc32c)?,
             Body::Packed(packed) => run_codec(unpacking_work(packed), || {
                 let plain = packed.unpack().map_err(invalid_packing)?;
-                Ok::<_, ApiError>(Batch::check(plain, crc32c)?)
+                Ok::<_, ApiError>(Batch::validate(plain, crc32c)?)
             })?,
         };
         let is_candidate = body
             .as_plain()
             .is_none_or(|plain| self.context.pack_batches && quorate_packing::is_promising(plain));
-        if is_candidate && self.has_level() && may_pack() {
+        if is_candidate && may_pack() {
             let packed = match body {
                 Body::Packed(packed) => Some(packed),
                 Body::Plain(_) if self.expects_refusal(plain_bytes) => None,
@@ -165,7 +164,7 @@ impl Intake<'_> {
         };
         self.context.metrics.add(Name::BatchBytes, "plain", plain_bytes as u64);
         self.context.metrics.add(Name::BatchBytes, "stored", stored_bytes as u64);
-        Ok((batch.sent_as(sent_bytes.filter(|_| self.has_level())), level))
+        Ok(batch.sent_as(sent_bytes))
     }
 
     /// A follower or an overloaded node should not spend time on packing a batch that it refuses.
@@ -173,12 +172,6 @@ impl Intake<'_> {
         let replica = self.context.replicas.get(self.group);
         self.context.admission.is_nearly_full(plain_bytes)
             || !replica.is_ok_and(|replica| replica.group().role() == Role::Leader)
-    }
-
-    /// Whether all members of the group can store packed batches and sent sizes.
-    fn has_level(self) -> bool {
-        let replica = self.context.replicas.get(self.group);
-        replica.is_ok_and(|replica| replica.group().state().level() >= FormatLevel::SAFEGUARDS)
     }
 
     /// Whether the log is known not to be a table, whose records apply has to read.

@@ -9,12 +9,10 @@
 //! - `ids`: no id is given twice.
 //! - `rebuilt`: what is special about nodes that are rebuilt.
 //! - `services`: certificates for the services on a node's machine.
-//! - `stepwise`: what takes the controller's place below format level 15.
 mod by_name;
 pub(super) mod ids;
 mod rebuilt;
 mod services;
-mod stepwise;
 
 use std::{collections::BTreeSet, path::PathBuf, sync::Arc, time::Duration};
 
@@ -31,12 +29,12 @@ use quorate_tls::{
     material,
 };
 use tokio::{net::TcpStream, sync::Mutex};
-use tonic::{Code, Request, transport::Channel};
+use tonic::{Request, transport::Channel};
 use uuid::Uuid;
 
 pub use self::by_name::ByName;
-use self::{by_name::Rules, stepwise::Entered};
-use super::{context::Context, errors::ApiError, goals, members};
+use self::by_name::Rules;
+use super::{context::Context, errors::ApiError, members};
 use crate::{
     advice,
     clock::{Clock, SystemClock},
@@ -50,6 +48,7 @@ use crate::{
     membership::past::PastMembers,
     peer::book::PeerBook,
     raft::group::Group,
+    replicas::FIRST,
     runtime,
 };
 
@@ -86,7 +85,6 @@ pub struct Joining {
     changing: Mutex<()>,
     /// For nodes that join by their name.
     rules: Rules,
-    entered: Entered,
 }
 
 /// A node that is being added to all groups.
@@ -96,9 +94,9 @@ struct Target {
 }
 
 impl Target {
-    fn as_learner(&self, group: u32) -> AddLearnerRequest {
+    fn as_learner(&self) -> AddLearnerRequest {
         AddLearnerRequest {
-            group,
+            group: FIRST.0,
             node_id: self.id,
             peer_address: self.address.peer.clone(),
             client_address: self.address.client.clone(),
@@ -162,10 +160,8 @@ impl Joining {
             administrators: names.map(ToString::to_string).collect(),
             changing: Mutex::default(),
             rules: Rules::new(config, book),
-            entered: Entered::default(),
         });
         runtime::spawn(this.clone().time_silences());
-        runtime::spawn(this.clone().bring_in());
         match this.invitations.newcomers() {
             Ok(all) => all.into_iter().filter(|newcomer| !newcomer.settled).for_each(|newcomer| {
                 runtime::spawn(this.clone().add(newcomer));
@@ -287,11 +283,6 @@ impl Joining {
         };
         match leader.reserve_node_id(self.signed(request)).await {
             Ok(reserved) => Ok(reserved.into_inner().node_id),
-            // A leader of 0.7.0 or before records none.
-            Err(status) if status.code() == Code::Unimplemented => {
-                let members = self.context.replicas.first().group().members();
-                Ok(ids::next(&self.context, &self.past_members, &members).max(at_least))
-            }
             Err(status) => Err(by_name::not_now(status.message())),
         }
     }
@@ -335,9 +326,6 @@ impl Joining {
             let given_up =
                 SystemClock.wall_ms().saturating_sub(newcomer.since_ms) > ABANDON_AFTER_MS;
             match asked {
-                _ if self.was_removed_again(node) => {
-                    tracing::info!(node, "the new node was removed again")
-                }
                 Ok(()) => tracing::info!(node, "the new node is a member"),
                 Err(why) if given_up => tracing::error!(
                     node,
@@ -367,18 +355,10 @@ impl Joining {
 
     /// Succeeds when nothing is left for this node to do.
     async fn ask_to_add(&self, target: &Target) -> Result<(), String> {
-        let is_placed = self.context.replicas.placement().is_some();
-        if !is_placed && !goals::are_recorded(&self.context) {
-            return self.add_stepwise(target).await;
-        }
-        // The level may rise during a removal, which a goal would undo.
-        if !is_placed && self.has_left_a_group(target.id) {
-            return Err("it is being removed".to_owned());
-        }
         let _changing = self.changing.lock().await;
         let mut leader = self.leader_of(self.first_group())?;
-        let answer = if is_placed {
-            leader.add_learner(self.signed(target.as_learner(0))).await
+        let answer = if self.context.replicas.placement().is_some() {
+            leader.add_learner(self.signed(target.as_learner())).await
         } else {
             let new = NewMember {
                 node_id: target.id,

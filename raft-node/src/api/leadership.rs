@@ -83,13 +83,13 @@ fn encode(result: Result<impl Message, ApiError>) -> LeadershipReply {
     reply
 }
 
-/// Has `node` carry out a request that this node has authorized. `None`: its release can't.
+/// Has `node` carry out a request that this node has authorized.
 pub(super) async fn pass_on<T: Message + Default>(
     context: &Context,
     node: NodeId,
     request: Request,
     deadline: Deadline,
-) -> Result<Option<T>, ApiError> {
+) -> Result<T, ApiError> {
     let lost = |why: String| {
         let message = format!(
             "node {node} did not answer node {} ({why}). The request may have taken effect. Check \
@@ -101,12 +101,12 @@ pub(super) async fn pass_on<T: Message + Default>(
     let first = context.replicas.first().group();
     let answer =
         context.peer_facts.client().leadership(first, node, request, deadline.left()).await;
-    let Some(reply) = answer.map_err(|why| lost(why.to_string()))? else { return Ok(None) };
+    let reply = answer.map_err(|why| lost(why.to_string()))?;
     if let Some(error) = reply.error {
         let detail = ErrorDetail::decode(error).map_err(|why| lost(why.to_string()))?;
         return Err(ApiError(Box::new(detail)));
     }
-    T::decode(reply.response).map(Some).map_err(|why| lost(why.to_string()))
+    T::decode(reply.response).map_err(|why| lost(why.to_string()))
 }
 
 /// Hands over a group that this node leads.
@@ -204,10 +204,8 @@ impl Admin {
         // Without a target, a repeated request would depose the next leader too.
         if let Some(leader) =
             leader.filter(|leader| leader.id != context.node_id && request.to != 0)
-            && let Some(response) =
-                pass_on(context, leader.id, Request::Transfer(request), deadline).await?
         {
-            return Ok(response);
+            return pass_on(context, leader.id, Request::Transfer(request), deadline).await;
         }
         transfer(context, request, deadline).await
     }

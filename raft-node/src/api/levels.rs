@@ -1,147 +1,93 @@
-//! Format levels at the edge: which level a call needs, what holds a group back, and raising a
-//! level by hand.
+//! Format levels at the edge: the check that keeps calls from a group below the floor, what holds a
+//! group back, and raising a level by hand.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_proto::{
     admin::v1::{HeldBackBy, RaiseLevelRequest, RaiseLevelResponse},
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{
-    level::FormatLevel,
-    limits::{MAX_SMALL_MULTI_BYTES, MAX_SMALL_RECORD_BYTES},
-    types::GroupId,
-};
+use quorate_state_machine::types::GroupId;
 
 use super::{
     access::Caller,
     admin::Admin,
     context::{Context, Deadline},
-    errors::ApiError,
+    errors::{self, ApiError},
 };
 use crate::{
-    advice,
     raft::group::Role,
+    replicas::Replica,
     runtime,
     write::levels::{GroupLevel, HeldBack, NotRaised, list},
 };
 
-/// How long a call waits for a level that no member is known to refuse: a cluster raises its level in the
-/// first moments after its first start and after an upgrade.
-const RISES_WITHIN: Duration = Duration::from_secs(5);
-const CHECK_EVERY: Duration = Duration::from_millis(20);
+/// How long a call waits for its group to reach the floor. That covers the first election.
+const RISES_WITHIN: Duration = Duration::from_secs(3);
 
-/// Refuses a call whose command the group's format level does not allow yet. `what` names the
-/// feature for the message.
-///
-/// # Errors
-/// `NOT_LEADER` on other nodes, as the leader may know of a higher level; else `UNSUPPORTED` with
-/// the members that hold the group back.
-pub(super) async fn needs(
-    context: &Context,
-    id: GroupId,
-    level: FormatLevel,
-    what: &str,
-) -> Result<(), ApiError> {
-    let replica = context.replicas.get(id)?;
-    let group = replica.group();
-    let until = runtime::now() + RISES_WITHIN;
-    loop {
-        if group.state().level() >= level {
+impl Context {
+    /// The replica that serves a call. Every read and every write finds it here.
+    ///
+    /// # Errors
+    /// There is none, or it is still below the floor after a short wait.
+    pub(super) async fn serving(
+        &self,
+        id: GroupId,
+        deadline: Deadline,
+    ) -> Result<Arc<Replica>, ApiError> {
+        let replica = self.replicas.get(id)?;
+        // A salvaged state was raised, or stands in for a group that its node lacks.
+        if replica.group().state().is_below_floor() && self.salvaged.get().is_none() {
+            // Boxed, so that the futures of ordinary calls don't grow.
+            Box::pin(self.await_floor(&replica, deadline)).await?;
+        }
+        Ok(replica)
+    }
+
+    /// [`Self::serving`] for a write. A follower that is catching up names its leader at once.
+    pub(super) async fn await_writable(
+        &self,
+        id: GroupId,
+        deadline: Deadline,
+    ) -> Result<(), ApiError> {
+        let replica = self.replicas.get(id)?;
+        if !replica.group().state().is_below_floor() {
             return Ok(());
         }
-        let vitals = group.vitals();
-        if vitals.role != Role::Leader {
-            return Err(ApiError::not_leader(vitals.leader, Effect::None));
+        match replica.group().leader() {
+            Some(leader) if leader.id != self.node_id => {
+                Err(ApiError::not_leader(Some(leader), Effect::None).in_group(id))
+            }
+            _ => self.serving(id, deadline).await.map(drop),
         }
-        let standing = context.levels.of(group);
-        let rises = standing.held_back_by.iter().all(|held| may_accept(held, level));
-        if !rises || runtime::now() >= until {
-            return Err(held_back(id, &standing, &format!("{what} needs level {level}")));
+    }
+
+    /// Half of the time is left for another replica.
+    async fn await_floor(&self, replica: &Replica, deadline: Deadline) -> Result<(), ApiError> {
+        let group = replica.group();
+        let reached = replica.while_present(group.state().reaches_floor());
+        let limit = RISES_WITHIN.min(deadline.left() / 2);
+        if let Ok(reached) = runtime::timeout(limit, reached).await {
+            return Ok(reached?);
         }
-        runtime::sleep(CHECK_EVERY).await;
+        let why = format!(
+            "group {} is not ready on this node: after its first start or an upgrade, it has to \
+             elect a leader and raise its format level. Try again; if this lasts, check that a \
+             majority of the nodes is running",
+            group.id
+        );
+        let mut error = ApiError::of(ErrorKind::Unavailable, why).in_group(group.id);
+        error.0.leader = group.leader().filter(|it| it.id != self.node_id).map(errors::hint);
+        Err(error)
     }
 }
 
-/// [`needs`] for a record over [`MAX_SMALL_RECORD_BYTES`]. The refusal has that limit.
-pub(super) async fn needs_for_large_record(context: &Context, id: GroupId) -> Result<(), ApiError> {
-    let reached = needs(context, id, FormatLevel::SERVICE, "a record of more than 1 MiB").await;
-    reached.map_err(|error| match error.0.kind() {
-        ErrorKind::Unsupported => error.limited_by("record_bytes", MAX_SMALL_RECORD_BYTES as u64),
-        _ => error,
-    })
-}
-
-/// [`needs`] for a command whose batches have `bytes` together.
-pub(super) async fn needs_for_bytes(
-    context: &Context,
-    id: GroupId,
-    bytes: usize,
-) -> Result<(), ApiError> {
-    if bytes <= MAX_SMALL_MULTI_BYTES {
-        return Ok(());
-    }
-    let what = format!("a request with more than {MAX_SMALL_MULTI_BYTES} bytes of batches");
-    // Boxed, so that the futures of ordinary requests don't grow.
-    Box::pin(needs(context, id, FormatLevel::SERVICE, &what)).await
-}
-
-fn may_accept(member: &HeldBack, level: FormatLevel) -> bool {
-    member.build.as_ref().is_none_or(|build| build.accepted >= level)
-}
-
-/// Waits until a new group has the level that its members accept. At the first level, a wrong clock
-/// makes a group forget its producers. Only the creation of a log has to wait here: every other
-/// write needs a log or a higher level.
-///
-/// # Errors
-/// `NOT_LEADER` on other nodes, and `UNAVAILABLE` while a founder's release is unknown.
-pub(super) async fn founded(
-    context: &Context,
-    id: GroupId,
-    deadline: Deadline,
-) -> Result<(), ApiError> {
-    let replica = context.replicas.get(id)?;
-    let group = replica.group();
-    let until = runtime::now() + RISES_WITHIN.min(deadline.left() / 2);
-    while context.levels.is_new(group) {
-        let standing = group.standing();
-        if standing.role != Role::Leader {
-            return Err(ApiError::not_leader(standing.leader, Effect::None));
-        }
-        let mut members = context.levels.of(group).held_back_by;
-        if !members.iter().all(|member| may_accept(member, FormatLevel::PRODUCERS)) {
-            break;
-        }
-        if runtime::now() >= until {
-            members.retain(|member| member.build.is_none());
-            let advice = match &members[..] {
-                [] => "Try again in a moment".to_owned(),
-                silent => format!("Start all members: {}", list(silent)),
-            };
-            let why = format!(
-                "the log was not created, because the members of this new cluster have not agreed \
-                 on a format level yet. {advice}"
-            );
-            return Err(ApiError::of(ErrorKind::Unavailable, why));
-        }
-        runtime::sleep(CHECK_EVERY).await;
-    }
-    Ok(())
-}
-
-fn held_back(id: GroupId, standing: &GroupLevel, why: &str) -> ApiError {
-    let by = match &standing.held_back_by[..] {
-        [] => "the group is about to reach it; try again in a moment".to_owned(),
-        by if by.iter().all(HeldBack::by_choice) => {
-            let finish = advice::qualify("`quorate upgrade finish`");
-            format!("{}. If you won't go back to an earlier release, run {finish}", list(by))
-        }
-        by => format!("{}. All members must run a release that supports it", list(by)),
-    };
+fn held_back(id: GroupId, standing: &GroupLevel) -> ApiError {
     ApiError::unsupported(format!(
-        "group {id} has format level {}, but {why}: {by}",
-        standing.level
+        "group {id} has format level {}, but every member must support a higher one: {}. All \
+         members must run a release that supports it",
+        standing.level,
+        list(&standing.held_back_by)
     ))
 }
 
@@ -160,6 +106,7 @@ impl Admin {
         deadline: Deadline,
     ) -> Result<RaiseLevelResponse, ApiError> {
         let group = &self.group(request.group)?;
+        self.context.await_writable(group.id, deadline).await?;
         let asked = async { Ok(self.context.levels.raise(group).await) };
         let command = match deadline.run(asked, Effect::None).await? {
             Ok(command) => command,
@@ -177,13 +124,7 @@ impl Admin {
             Err(NotRaised::HeldBack(standing)) if standing.held_back_by.is_empty() => {
                 return Ok(RaiseLevelResponse { level: standing.level.0 });
             }
-            Err(NotRaised::HeldBack(standing)) => {
-                return Err(held_back(
-                    group.id,
-                    &standing,
-                    "every member must support a higher one",
-                ));
-            }
+            Err(NotRaised::HeldBack(standing)) => return Err(held_back(group.id, &standing)),
         };
         let (_, level) = self.context.execute(group.id, caller.asks(command), deadline).await?;
         Ok(RaiseLevelResponse { level: level.0 })

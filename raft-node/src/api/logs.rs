@@ -13,7 +13,6 @@ use quorate_proto::v1::{
 use quorate_state_machine::{
     access::Action,
     command::{CreateLog, DeleteLog, EndProducer, Fence, SetReadLevel, TrimLog},
-    level::FormatLevel,
     limits, lineage,
     outcome::LogDescription,
     read::LogRange,
@@ -26,7 +25,7 @@ use super::{
     append, attributes,
     context::{Context, Deadline},
     errors::ApiError,
-    forward, levels, read,
+    forward, read,
     relay::{Errand, Listed, Listing, MAX_ANSWER_BYTES},
     retention, tables,
 };
@@ -79,22 +78,12 @@ pub(super) async fn create(
     let (name, group) = context.locate(&request.name)?;
     let read_level = read::read_level(request.read_level)?;
     let retention = retention::from_wire(request.retention)?;
-    if retention.is_some() {
-        retention::needs_level(context, group, retention).await?;
-    }
     let mut table = request.table.map(tables::limits_of).transpose()?;
     if let Some(cleanup) = table.as_mut().and_then(|limits| limits.cleanup.as_mut()) {
         cleanup.first_offset = Offset(0);
     }
-    if let Some(limits) = table {
-        tables::needs_level(context, group, limits).await?;
-    }
     let attributes = request.attributes.filter(|attributes| !attributes.entries.is_empty());
     let attributes = attributes.map(attributes::from_wire).transpose()?;
-    if attributes.is_some() {
-        attributes::needs_level(context, group).await?;
-    }
-    super::levels::founded(context, group, deadline).await?;
     let guard =
         super::partition_guard::check(context, &caller, &name, attributes.as_ref(), deadline);
     Box::pin(guard).await?;
@@ -193,7 +182,6 @@ pub(super) async fn end_producer(
 ) -> Result<EndProducerResponse, ApiError> {
     let (name, group) = context.locate(&request.log)?;
     let producer = append::producer_id(&request.producer_id)?;
-    levels::needs(context, group, FormatLevel::PRODUCERS, "ending a producer").await?;
     let incarnation = request.incarnation.map(Incarnation);
     let command = EndProducer { name, producer, incarnation };
     let (outcome, (incarnation, known)) =

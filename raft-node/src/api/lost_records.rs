@@ -4,13 +4,9 @@ use quorate_proto::{
     admin::v1::{GiveUpRecordsRequest, GiveUpRecordsResponse},
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{
-    command::GiveUpRecords, level::FormatLevel, lost::Placeholders, types::Offset,
-};
+use quorate_state_machine::{command::GiveUpRecords, lost::Placeholders, types::Offset};
 
-use super::{
-    access::Caller, admin::Admin, context::Deadline, errors::ApiError, levels, logs, read,
-};
+use super::{access::Caller, admin::Admin, context::Deadline, errors::ApiError, logs, read};
 use crate::{raft::group::Role, repair::loss::NotLost, runtime};
 
 impl Admin {
@@ -26,7 +22,6 @@ impl Admin {
         if group.role() != Role::Leader {
             return Err(ApiError::not_leader(group.leader(), Effect::None));
         }
-        levels::needs(context, group.id, FormatLevel::SERVICE, "giving records up").await?;
         let view = read::view(context, group.id, None, deadline).await?.state;
         let log = view.log(&name)?.ok_or_else(|| ApiError::log_not_found(&request.log))?;
         if let Some(asked) = request.incarnation.filter(|asked| *asked != log.shown().0) {

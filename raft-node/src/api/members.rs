@@ -9,10 +9,7 @@ use quorate_proto::{
     },
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{
-    level::FormatLevel,
-    types::{GroupId, LogIndex},
-};
+use quorate_state_machine::types::LogIndex;
 use tonic::{Request, Status, transport::Channel};
 
 use super::{
@@ -20,7 +17,6 @@ use super::{
     cluster_check,
     context::{Context, Deadline},
     errors::ApiError,
-    levels,
 };
 use crate::{
     config::is_zone,
@@ -305,19 +301,14 @@ fn check_zones(zones: &[String]) -> Result<(), ApiError> {
 }
 
 impl Admin {
-    /// The preference is in the members list of group 0. Releases that don't know it would drop it there, so
-    /// none of them may lead the group.
+    /// The preference is in the members list of group 0.
     pub(super) async fn prefer_leaders(
         &self,
         PreferLeadersRequest { zones }: PreferLeadersRequest,
         deadline: Deadline,
     ) -> Result<MembersResponse, ApiError> {
         check_zones(&zones)?;
-        let (context, first) = (&self.context, GroupId(0));
-        let what = "a preference for leaders";
-        deadline
-            .run(levels::needs(context, first, FormatLevel::CURSORS, what), Effect::None)
-            .await?;
+        let context = &self.context;
         let group = context.replicas.first().group();
         let change = async { Ok(group.prefer_leaders_in(&zones).await?) };
         let members = deadline.run(change, Effect::Unknown).await?;

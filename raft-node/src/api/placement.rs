@@ -53,8 +53,7 @@ pub(super) fn check_disabled(context: &Context) -> Result<(), ApiError> {
     match context.replicas.placement() {
         None => Ok(()),
         Some(_) => Err(conflict(
-            "placement manages the members of this cluster's groups. Use `quorate member` or `quorate group move`, \
-             of release 0.8.0 or later",
+            "placement manages the members of this cluster's groups. Use `quorate member` or `quorate group move`",
         )),
     }
 }

@@ -10,13 +10,13 @@ use quorate_proto::{
     raft::v1::RehearsalCall,
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::{copy::LEAP, level::FormatLevel, types::GroupId};
+use quorate_state_machine::{copy::LEAP, types::GroupId};
 
 use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    levels, placement,
+    placement,
 };
 use crate::{
     clock::Clock as _, member::NodeId, peer::restores::VALID_FOR, placement::next_revision,
@@ -45,7 +45,6 @@ pub(super) async fn run(
         let last = map.groups.len();
         ApiError::invalid(format!("placement has no group {group}; its last one is {last}"))
     })?;
-    levels::needs(context, FIRST, FormatLevel::SERVICE, "restoring a group").await?;
     let restore = map.restore_of(group).copied();
     let generation = restore.map_or(0, |restore| restore.generation);
     if decision.is_some_and(|decision| decision.previous_generation != generation) {

@@ -3,16 +3,15 @@
 use quorate_proto::v1::{self as wire, SetRetentionRequest, SetRetentionResponse};
 use quorate_state_machine::{
     command::SetRetention,
-    level::FormatLevel,
     retention::{OnFull, Retention},
-    types::{GroupId, Incarnation, Offset},
+    types::{Incarnation, Offset},
 };
 
 use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    levels, logs, read,
+    logs, read,
 };
 
 /// Limits on the wire.
@@ -70,19 +69,6 @@ pub(super) fn from_wire(retention: Option<wire::Retention>) -> Result<Option<Ret
     Ok((!retention.is_unlimited()).then_some(retention))
 }
 
-/// Refuses limits that the group's format level does not have.
-pub(super) async fn needs_level(
-    context: &Context,
-    group: GroupId,
-    retention: Option<Retention>,
-) -> Result<(), ApiError> {
-    let (level, what) = match retention.is_some_and(|retention| retention.trim_acknowledged) {
-        true => (FormatLevel::SEALS, "trimming acknowledged records"),
-        false => (FormatLevel::RETENTION, "retention"),
-    };
-    levels::needs(context, group, level, what).await
-}
-
 pub(super) async fn set(
     context: &Context,
     caller: Caller,
@@ -91,7 +77,6 @@ pub(super) async fn set(
 ) -> Result<SetRetentionResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
     let retention = from_wire(request.retention)?;
-    needs_level(context, group, retention).await?;
     let incarnation = request.incarnation.map(Incarnation);
     // Linearizable, so that it reports or trims exactly what was acknowledged.
     let before = read::view(context, group, None, deadline).await?;

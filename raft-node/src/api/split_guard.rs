@@ -3,12 +3,8 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use quorate_proto::{
-    route::Layout,
-    v1::{Effect, ErrorKind},
-};
+use quorate_proto::{route::Layout, v1::ErrorKind};
 use quorate_state_machine::{
-    level::FormatLevel,
     split::ties::Tie,
     store::ReadView,
     types::{GroupId, LogName},
@@ -16,7 +12,6 @@ use quorate_state_machine::{
 
 use super::{
     access::Caller,
-    admin::until,
     context::{Context, Deadline},
     errors::ApiError,
     read,
@@ -39,14 +34,6 @@ pub(super) async fn view(
     id: GroupId,
     deadline: Deadline,
 ) -> Result<ReadView, ApiError> {
-    let replica = context.replicas.get(id)?;
-    let has_its_level = || {
-        let standing = context.levels.of(replica.group());
-        let is_rising = standing.level < FormatLevel::SAFEGUARDS
-            && standing.accepted >= FormatLevel::SAFEGUARDS;
-        (!is_rising).then_some(())
-    };
-    until(deadline, has_its_level).await.map_err(|_| ApiError::deadline(Effect::None))?;
     let view = read::view(context, id, None, deadline).await?.state;
     let since = view.ties_recorded_since()?;
     let age_ms = since.map(|since| context.access.wall_ms().abs_diff(since.at.0));

@@ -12,7 +12,6 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     command::{Split, SplitStep},
-    level::FormatLevel,
     limits::{MAX_GROUPS, MAX_PAGE},
     outcome::Refused,
     split::Phase,
@@ -26,7 +25,6 @@ use super::{
     append::copies,
     context::{Context, Deadline},
     errors::ApiError,
-    levels,
     relay::Errand,
     split_guard::{self, Guard, NAMED_IN_PLAN},
 };
@@ -149,13 +147,6 @@ pub(super) async fn plan(
         } else if !children.clone().any(|child| before(child).next_to_split() == id.0) {
             continue;
         }
-        if view.level() < FormatLevel::SPLITS {
-            let (level, needed) = (view.level(), FormatLevel::SPLITS);
-            obstacles.push(format!(
-                "group {id} has format level {level}, but a split needs level {needed}. `quorate status` shows \
-                 what the upgrade is waiting for"
-            ));
-        }
         obstacles.extend(view.split_obstacle(request.force)?.as_ref().map(Refused::to_string));
         if !request.force {
             let guard = Guard { context, caller: &caller, group: id, layout: before(wanted) };
@@ -218,7 +209,7 @@ pub(super) async fn add_heir(
 ) -> Result<(), ApiError> {
     let layout = context.replicas.layout();
     // The first placement map states the members of every group, so none may be left out.
-    let all = context.replicas.all_groups()?;
+    context.replicas.all_groups()?;
     if layout.heir() > 0 {
         return check_members(context);
     } else if layout.next_to_split() != FIRST.0 {
@@ -229,12 +220,6 @@ pub(super) async fn add_heir(
         return Err(ApiError::of(ErrorKind::Conflict, why));
     }
     check_count(layout.groups() + 1)?;
-    levels::needs(context, FIRST, FormatLevel::SPLITS, "placement").await?;
-    if let Some(late) = all.iter().find(|group| group.state().level() < FormatLevel::SPLITS) {
-        let why =
-            format!("group {} has not reached format level {} yet", late.id, FormatLevel::SPLITS);
-        return Err(ApiError::of(ErrorKind::Unavailable, why));
-    }
     // It separates no logs, so it may be forced.
     add(context, caller, (layout, GroupId(layout.groups())), (true, layout.groups()), deadline)
         .await?;
@@ -303,7 +288,6 @@ async fn divide(
     if standing.role != Role::Leader {
         return Err(ApiError::not_leader(standing.leader, Effect::None));
     }
-    levels::needs(context, id, FormatLevel::SPLITS, "a split").await?;
     check_members(context)?;
     if let Some(guard) = guard {
         guard.check(deadline).await?;

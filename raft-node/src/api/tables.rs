@@ -6,9 +6,8 @@ use prost::Message;
 use quorate_proto::v1 as wire;
 use quorate_state_machine::{
     command::{AppendPart, DeleteRows, SetCleanup, SetExpiry, SetTableLimits},
-    level::FormatLevel,
     limits,
-    table::{ANY_ROW, KeyCondition, Limits, Row, Table},
+    table::{KeyCondition, Limits, Row, Table},
     types::{GroupId, Incarnation, Offset, TimestampMs, WriterEpoch},
 };
 
@@ -18,39 +17,8 @@ use super::{
     cleanup,
     context::{Context, Deadline},
     errors::ApiError,
-    levels, logs, retention,
+    logs, retention,
 };
-
-/// Checks that the group can have a table with these limits.
-pub(super) async fn needs_level(
-    context: &Context,
-    group: GroupId,
-    limits: Limits,
-) -> Result<(), ApiError> {
-    let what = match limits {
-        Limits { schedule: true, .. } => "a schedule",
-        Limits { cleanup: Some(_), .. } => "a cleanup policy",
-        Limits { default_ttl_ms: Some(_), .. } => "a time to live",
-        _ => "a table",
-    };
-    levels::needs(context, group, limits.level(), what).await
-}
-
-/// Checks that the group can apply the key conditions of a part.
-pub(super) async fn needs_level_of(
-    context: &Context,
-    group: GroupId,
-    part: &AppendPart,
-) -> Result<(), ApiError> {
-    let what = if part.is_guard() {
-        "a part without records"
-    } else if part.keys.iter().flatten().any(|condition| condition.offset == Some(ANY_ROW)) {
-        "the condition that a key has a row"
-    } else {
-        return needs_level(context, group, Limits::default()).await;
-    };
-    levels::needs(context, group, FormatLevel::SAFEGUARDS, what).await
-}
 
 /// Whether a part has only conditions.
 pub(super) fn is_guard(part: &wire::AppendPart) -> bool {
@@ -168,7 +136,6 @@ pub(super) async fn set_limits(
         if request.cleanup.is_some() {
             return Err(ApiError::invalid("`expiry` and `cleanup` need a request each"));
         }
-        levels::needs(context, group, FormatLevel::SERVICE, "turning expiry on or off").await?;
         context.execute(group, caller.asks(SetExpiry { name, on, incarnation }), deadline).await?
     } else if let Some(change) = request.cleanup {
         let command = SetCleanup {
@@ -178,10 +145,8 @@ pub(super) async fn set_limits(
             keep_deletions_ms: limits.keep_deletions_ms,
             incarnation,
         };
-        levels::needs(context, group, FormatLevel::SAFEGUARDS, "a cleanup policy").await?;
         context.execute(group, caller.asks(command), deadline).await?
     } else {
-        needs_level(context, group, limits).await?;
         let command = SetTableLimits { name, limits, incarnation };
         context.execute(group, caller.asks(command), deadline).await?
     };
@@ -200,7 +165,6 @@ pub(super) async fn delete_rows(
     limits::check_table_key(&request.prefix)?;
     // The successor of a key is one byte longer.
     limits::check_table_key(request.from_key.get(1..).unwrap_or_default())?;
-    levels::needs(context, group, FormatLevel::SAFEGUARDS, "deletion by prefix").await?;
     let command = DeleteRows {
         name,
         prefix: request.prefix,

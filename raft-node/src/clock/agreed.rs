@@ -32,7 +32,7 @@ pub enum Agreement {
     Agreed { correction_ms: i64 },
     /// A majority has answered, but no majority agrees.
     Disputed,
-    /// Too few have answered. A node of a release before 0.10.0 has no opinion.
+    /// Too few have answered.
     Unknown,
 }
 

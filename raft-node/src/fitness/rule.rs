@@ -67,7 +67,7 @@ pub struct Unfit {
     pub better: Vec<NodeId>,
 }
 
-/// The current reports, by their authors. A node that is down, or of an older release, has none.
+/// The current reports, by their authors. A node that is down has none.
 #[derive(Clone, Debug, Default)]
 pub struct Reports(pub(super) BTreeMap<NodeId, ServiceReport>);
 
@@ -162,13 +162,9 @@ impl Evidence<'_> {
     }
 
     /// Whether the large messages of `node` reach a majority of voters that have not failed as
-    /// leaders. Paths from and to an older release are not checked, and are assumed to work.
+    /// leaders.
     fn may_commit(&self, node: NodeId) -> bool {
-        let runs = |voter| self.is_reached(voter, PeerPaths::calls);
-        let works = |to| match self.is_older(node) || self.is_older(to) {
-            true => runs(node) && runs(to),
-            false => self.path(node, to, PeerPaths::large_messages) == PathState::Works,
-        };
+        let works = |to| self.path(node, to, PeerPaths::large_messages) == PathState::Works;
         let usable = self.others(node).filter(|to| works(*to) && !self.has(*to, Fault::Commits));
         self.is_majority(1 + usable.count())
     }
@@ -176,17 +172,10 @@ impl Evidence<'_> {
     /// Whether most of the other voters that run find their path to `node` broken. One
     /// witness among several may have a bad network itself.
     fn is_unreachable(&self, node: NodeId, which: Which) -> bool {
-        let witnesses = self
-            .others(node)
-            .filter(|from| self.reports.0.contains_key(from) || self.is_older(*from));
+        let witnesses = self.others(node).filter(|from| self.reports.0.contains_key(from));
         let agreeing =
             self.others(node).filter(|from| self.path(*from, node, which) == PathState::Broken);
         2 * agreeing.count() > witnesses.count()
-    }
-
-    /// Whether `node` answers calls but sends no reports, like a release before 0.10.0.
-    fn is_older(&self, node: NodeId) -> bool {
-        !self.reports.0.contains_key(&node) && self.is_reached(node, PeerPaths::calls)
     }
 
     fn is_reached(&self, node: NodeId, which: Which) -> bool {

@@ -12,8 +12,6 @@ const GROUP: GroupId = GroupId(3);
 #[derive(Clone, Copy, Debug)]
 enum Change {
     Down(NodeId),
-    /// It answers, but reports nothing.
-    Older(NodeId),
     Stalled(NodeId),
     NoCommits(NodeId),
     Expired(NodeId),
@@ -33,9 +31,6 @@ fn paths(from: NodeId, to: NodeId, changes: &[Change]) -> PeerPaths {
     for change in changes {
         match *change {
             Down(node) if node == to => return PeerPaths { node_id: to, ..PeerPaths::default() },
-            Older(node) if node == to => {
-                return PeerPaths { node_id: to, calls: works, ..PeerPaths::default() };
-            }
             Calls(a, b, state) if is(a, from) && is(b, to) => paths.set_calls(state),
             Large(a, b, state) if is(a, from) && is(b, to) => paths.set_large_messages(state),
             Clients(a, b, state) if is(a, from) && is(b, to) => paths.set_client_port(state),
@@ -50,7 +45,7 @@ fn reports(voters: &[NodeId], changes: &[Change]) -> Reports {
         let mut report = ServiceReport::default();
         for change in changes {
             match *change {
-                Down(node) | Older(node) if node == from => return None,
+                Down(node) if node == from => return None,
                 Stalled(node) if is(node, from) => report.disk_stalled = true,
                 NoCommits(node) if is(node, from) => report.stalled_lately = group_set::of([GROUP]),
                 Expired(node) if is(node, from) => report.certificate_expired = true,
@@ -66,7 +61,7 @@ fn reports(voters: &[NodeId], changes: &[Change]) -> Reports {
 
 #[test]
 fn a_node_with_a_fault_gives_way_to_the_voters_without_it() {
-    let table: [(u64, &[Change], Fault, &[NodeId]); 17] = [
+    let table: [(u64, &[Change], Fault, &[NodeId]); 15] = [
         (3, &[Stalled(1)], Fault::Disk, &[2, 3]),
         (3, &[Stalled(1), Expired(2), Expired(3)], Fault::Disk, &[2, 3]),
         (3, &[Calls(1, ALL, Broken)], Fault::OutgoingCalls, &[2, 3]),
@@ -74,11 +69,9 @@ fn a_node_with_a_fault_gives_way_to_the_voters_without_it() {
         (5, &[Large(1, ALL, Broken), Down(5)], Fault::LargeMessages, &[2, 3, 4]),
         (3, &[NoCommits(1)], Fault::Commits, &[2, 3]),
         (5, &[NoCommits(1), NoCommits(2)], Fault::Commits, &[3, 4, 5]),
-        (3, &[NoCommits(1), Older(2), Older(3)], Fault::Commits, &[2, 3]),
-        (3, &[NoCommits(1), Large(1, 2, Broken), Older(3)], Fault::Commits, &[2, 3]),
         (3, &[Expired(1)], Fault::Certificate, &[2, 3]),
         (3, &[Expired(1), Expired(2)], Fault::Certificate, &[3]),
-        (3, &[Expired(1), Older(2), Down(3)], Fault::Certificate, &[2]),
+        (3, &[Expired(1), Down(3)], Fault::Certificate, &[2]),
         (3, &[Clients(ALL, 1, Broken)], Fault::ClientPort, &[2, 3]),
         (3, &[Clients(ALL, 1, Broken), Down(2)], Fault::ClientPort, &[3]),
         (3, &[Clients(ALL, 1, Broken), Stalled(2)], Fault::ClientPort, &[3]),
@@ -103,16 +96,15 @@ fn a_node_with_a_fault_gives_way_to_the_voters_without_it() {
 
 #[test]
 fn a_leader_stays_unless_another_would_do_better() {
-    let table: [(&str, &[Change]); 19] = [
+    let table: [(&str, &[Change]); 18] = [
         ("healthy", &[]),
         ("overload", &[Clients(ALL, 1, Unspecified), Calls(ALL, 1, Unspecified)]),
         ("a slow line", &[Large(1, ALL, Unspecified)]),
         ("one witness with a bad network", &[Clients(2, ALL, Broken), Calls(2, ALL, Broken)]),
         ("one follower with a wrong MTU", &[Large(2, ALL, Broken), Large(ALL, 2, Broken)]),
-        ("one broken link next to an older node", &[Older(3), Calls(2, 1, Broken)]),
         ("the previous leader has failed too", &[NoCommits(1), NoCommits(2)]),
         ("no commits with a wrong MTU everywhere", &[NoCommits(1), Large(ALL, ALL, Broken)]),
-        ("no commits and no other majority", &[NoCommits(1), Older(2), Down(3)]),
+        ("no commits and no other majority", &[NoCommits(1), Down(3)]),
         ("all disks hang", &[Stalled(ALL)]),
         ("all certificates have expired", &[Expired(ALL)]),
         ("the only valid certificate is down", &[Expired(1), Expired(2), Down(3)]),

@@ -29,7 +29,7 @@ const HELLO_WITHIN: Duration = Duration::from_secs(1);
 const ATTEMPTS: u32 = 3;
 const ATTEMPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Has `node`, a member of `group`, make the calls of `canvass`. `None`: its release can't.
+/// Has `node`, a member of `group`, make the calls of `canvass`.
 ///
 /// # Errors
 /// It does not answer.
@@ -38,7 +38,7 @@ pub async fn ask(
     group: &Group,
     node: NodeId,
     canvass: Canvass,
-) -> Result<Option<LeadershipReply>, CallError> {
+) -> Result<LeadershipReply, CallError> {
     peers.leadership(group, node, Request::Canvass(canvass), CANVASS_WITHIN).await
 }
 
@@ -98,7 +98,7 @@ pub(super) async fn answers(peers: &PeerClient, group: &Group, node: NodeId) -> 
 
 /// Asks `node` about its disk. A Hello needs a new connection, which a bad link may not allow.
 /// The node's last report counts then.
-pub(super) async fn disk_health(peers: &PeerClient, group: &Group, node: NodeId) -> Health {
+async fn disk_health(peers: &PeerClient, group: &Group, node: NodeId) -> Health {
     if let Err(error) = peers.hello_to_member(group, node, HELLO_WITHIN).await {
         tracing::debug!(peer = node, %error, "a voter did not report on its disk");
     }

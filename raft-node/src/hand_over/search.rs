@@ -12,7 +12,6 @@ use quorate_state_machine::planted;
 
 use super::{Cause, Failure, Obstacle, POLL, Successor, reach};
 use crate::{
-    disk::health::Health,
     member::NodeId,
     peer::client::PeerClient,
     raft::group::{Group, GroupVitals, Role},
@@ -169,29 +168,7 @@ impl Search<'_> {
             until_majority: true,
             unfit_leader: self.is_unfit().then(|| self.group.node_id()),
         };
-        match reach::ask(self.peers, self.group, node, canvass.clone()).await {
-            Ok(Some(reply)) => Ok(reply),
-            Ok(None) => Ok(self.answer_for_older(node, &canvass).await),
-            // The peer client logs nodes that don't answer.
-            Err(_) => Err(Obstacle::Silent),
-        }
-    }
-
-    /// A release before 0.10.0 can't be asked. Its Hello and the leader's own links stand in for the answer.
-    async fn answer_for_older(&self, node: NodeId, canvass: &Canvass) -> LeadershipReply {
-        let (health, reached) = futures::join!(
-            reach::disk_health(self.peers, self.group, node),
-            reach::reached(self.peers, self.group, canvass),
-        );
-        let builds = self.peers.builds();
-        let accepts =
-            if self.is_unfit() { health == Health::Well } else { health.accepts_hand_over() };
-        LeadershipReply {
-            declines: if accepts { String::new() } else { reach::STALLED_LATELY.to_owned() },
-            drained: builds.of(node).is_some_and(|build| build.drained),
-            storage_full: builds.is_full(node),
-            reached,
-            ..LeadershipReply::default()
-        }
+        // The peer client logs nodes that don't answer.
+        reach::ask(self.peers, self.group, node, canvass).await.map_err(|_| Obstacle::Silent)
     }
 }

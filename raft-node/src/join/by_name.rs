@@ -12,7 +12,7 @@ use quorate_proto::{
 };
 use quorate_tls::connector::Connector;
 use sha2::{Digest, Sha256};
-use tonic::{Code, Request, Status};
+use tonic::{Request, Status};
 use uuid::Uuid;
 
 use super::{
@@ -111,9 +111,6 @@ pub async fn ask(
     request.set_timeout(ANSWER);
     let answer = match JoinServiceClient::new(channel).join_by_name(request).await {
         Ok(answer) => answer.into_inner().answer,
-        Err(status) if status.code() == Code::Unimplemented => {
-            return no_place("its version doesn't support joining by name; upgrade it".to_owned());
-        }
         Err(status) if is_verifying(&status) => {
             return Asked::Verifying(status.message().to_owned());
         }

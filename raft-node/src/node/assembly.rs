@@ -15,6 +15,7 @@ use std::{
 use futures::FutureExt;
 use quorate_proto::raft::v1::NodeReport;
 use quorate_state_machine::{
+    simulation,
     store::StoreOptions,
     types::{GroupId, ReadLevel},
 };
@@ -233,7 +234,7 @@ pub(super) fn prepare<L>(
         edge.clone(),
     ));
     // The simulation's faults change what a read returns, and leave no file to repair.
-    let repairs = !is_salvaged && !cfg!(feature = "simulation");
+    let repairs = !is_salvaged && !simulation::is_on();
 
     let parts = Parts {
         repair: repairs.then(|| repair.clone()),

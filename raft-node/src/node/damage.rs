@@ -159,7 +159,7 @@ impl Steps {
         successor.take_over(&peers, group).await.map(drop).map_err(|why| why.to_string())
     }
 
-    /// Asks a leader that keeps sending damaged snapshots to hand over. Every release can do that.
+    /// Asks a leader that keeps sending damaged snapshots to hand over.
     async fn replace_sender(&mut self, group: &Group, refused: RefusedCopy) -> Result<(), String> {
         let RefusedCopy { from, mut voters, count, at, applied } = refused;
         let findings = &self.context.repair.findings;

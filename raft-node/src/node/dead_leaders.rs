@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use futures::FutureExt;
-use quorate_state_machine::{planted, types::GroupId};
+use quorate_state_machine::types::GroupId;
 use tokio::sync::broadcast::{Receiver, error::RecvError};
 
 use crate::{
@@ -24,7 +24,7 @@ pub(super) async fn watch(context: Weak<Context>, mut hang_ups: Receiver<HangUp>
             Err(RecvError::Closed) => return,
         };
         let Some(context) = context.upgrade() else { return };
-        if !context.stop.is_cancelled() && !planted::first_release() {
+        if !context.stop.is_cancelled() {
             suspect(&context, hang_up);
         }
     }

@@ -5,10 +5,12 @@ use std::sync::Arc;
 use super::groups::Groups;
 use crate::{
     api::access,
-    raft::{compaction::LogSize, log_storage::RaftLog},
+    raft::{compaction::LogSize, group::Group, log_storage::RaftLog},
     replicas::Replica,
     runtime,
-    write::{compaction::Compactor, expiry::Expirer, grace::Grace, retention, splits::Finisher},
+    write::{
+        compaction::Compactor, expiry::Expirer, floor, grace::Grace, retention, splits::Finisher,
+    },
 };
 
 impl<L: RaftLog + LogSize> Groups<L> {
@@ -53,15 +55,22 @@ impl<L: RaftLog + LogSize> Groups<L> {
                 move |id| Some(replicas.upgrade()?.get(id).ok()?.group().clone())
             }),
         };
+        let principals = access::copy_to(context.clone(), group.clone(), proposer.clone());
         replica.own([
-            runtime::spawn(splits.run()),
+            runtime::spawn(floor::reach(group.clone(), replica.stamps.clone())),
+            runtime::spawn(from_floor_on(group.clone(), splits.run())),
             runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
             edge.spawn(grace.watch(group.clone(), replica.contact.clone())),
-            edge.spawn(retention),
-            edge.spawn(compactor.run()),
-            edge.spawn(expirer.run()),
-            runtime::spawn(levels),
-            runtime::spawn(access::copy_to(context.clone(), group.clone(), proposer.clone())),
+            edge.spawn(from_floor_on(group.clone(), retention)),
+            edge.spawn(from_floor_on(group.clone(), compactor.run())),
+            edge.spawn(from_floor_on(group.clone(), expirer.run())),
+            runtime::spawn(from_floor_on(group.clone(), levels)),
+            runtime::spawn(from_floor_on(group.clone(), principals)),
         ]);
     }
+}
+
+async fn from_floor_on(group: Group, task: impl Future<Output = ()>) {
+    group.state().reaches_floor().await;
+    task.await;
 }

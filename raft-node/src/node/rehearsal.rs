@@ -71,9 +71,11 @@ impl<L: RaftLog> Job<L> {
         let scratch = generations::scratch(self.state.dir());
         self.state.store().checkpoint(scratch.path()).map_err(io::Error::other)?;
         let copy = Store::open(scratch.path(), &self.options).map_err(io::Error::other)?;
-        let salvaged = replay::whole_log(&copy, &self.log, None, |_, _| {}).await?;
+        let salvaged = replay::all_entries(&copy, &self.log, None, |_, _| {}).await?;
+        // Survivors are compared by their last entries, which the raise must not count among.
+        let last = copy.applied().ok_or_else(|| io::Error::other("it has no data yet"))?;
+        replay::raise_to_floor(&copy)?;
         let view = copy.view().map_err(io::Error::other)?;
-        let last = view.applied().ok_or_else(|| io::Error::other("it has no data yet"))?;
         let modulus = view.share().map_or(self.layout.initial(), |share| share.modulus);
         if modulus != layout::share_in(self.layout, self.state.replica().group).modulus {
             return Err(io::Error::other("it has not completed the group's latest split"));

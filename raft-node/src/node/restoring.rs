@@ -86,7 +86,8 @@ impl<L: RaftLog + LogSize> Groups<L> {
         runtime::blocking_async(move || async move {
             let store =
                 Store::open(&generations::current(&dir)?, &options).map_err(io::Error::other)?;
-            replay::whole_log(&store, &log, None, |_, _| {}).await?;
+            // A fork raises the level itself, in its own term.
+            replay::all_entries(&store, &log, None, |_, _| {}).await?;
             tracing::warn!(
                 group = group.0,
                 dir = %dir.display(),

@@ -169,7 +169,11 @@ impl Health for NodeVitals {
             let checked = self.replica(id).and_then(|replica| {
                 let vitals = replica.group().vitals();
                 let contact = replica.contact.age();
-                readiness::check(&vitals, self.context.node_id, contact, self.max_contact_age)
+                readiness::check(&vitals, self.context.node_id, contact, self.max_contact_age)?;
+                match replica.group().state().is_below_floor() {
+                    true => Err("has not raised its format level yet".to_owned()),
+                    false => Ok(()),
+                }
             });
             let why = checked.err().filter(|_| !self.is_ready_without(id))?;
             Some(NotReady { group: Some(id), why })

@@ -1,9 +1,9 @@
 //! The builds of this node and its peers, as reported in Hellos.
 //!
 //! The format level of a group determines what its entries and rows may contain
-//! (`quorate_state_machine::level`). A peer whose build can't apply the level of a group here is
-//! refused: nothing is sent to it or accepted from it. `crate::write::levels` decides when a level
-//! may rise.
+//! (`quorate_state_machine::level`). A peer whose build can't apply the floor, or the level of a
+//! group here, is refused: nothing is sent to it or accepted from it. `crate::write::levels` decides
+//! when a level may rise.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,7 +17,6 @@ use parking_lot::RwLock;
 use quorate_proto::{admin::v1::PlacementMap, raft::v1 as pb};
 use quorate_state_machine::{
     level::FormatLevel,
-    planted,
     types::{AccessRevision, GroupId, LogIndex, Term},
 };
 
@@ -52,19 +51,14 @@ pub struct Build {
 }
 
 impl Build {
-    /// As reported by a node. One that reports nothing is of the first release.
+    /// As reported by a node. One that reports nothing supports no level.
     fn of(frame: Option<&pb::Build>) -> Self {
-        let first = FormatLevel::FIRST;
-        let Some(frame) = frame else {
-            let version = first.version().unwrap_or_default().to_owned();
-            let (access, zone) = (AccessRevision(0), String::new());
-            let (supported, accepted, drained) = (first, first, false);
-            return Self { version, supported, accepted, access, zone, drained, issuers: 0 };
-        };
+        let unknown = pb::Build { version: "an unknown release".to_owned(), ..Default::default() };
+        let frame = frame.unwrap_or(&unknown);
         Self {
             version: frame.version.clone(),
-            supported: FormatLevel(frame.supported_level).max(first),
-            accepted: FormatLevel(frame.accepted_level).max(first),
+            supported: FormatLevel(frame.supported_level),
+            accepted: FormatLevel(frame.accepted_level),
             access: AccessRevision(frame.access_revision),
             zone: frame.zone.clone(),
             drained: frame.drained,
@@ -101,8 +95,6 @@ pub struct Builds {
     groups: RwLock<BTreeMap<GroupId, Arc<GroupState>>>,
     /// What each peer reported in the last Hello, whichever side sent it.
     known: RwLock<BTreeMap<NodeId, Build>>,
-    /// The same for the peers that have stopped answering since.
-    silent: RwLock<BTreeMap<NodeId, Build>>,
     /// The last entries that each peer had applied then, by group.
     applied: RwLock<BTreeMap<NodeId, Vec<u64>>>,
     /// This node's disk.
@@ -185,14 +177,11 @@ impl Builds {
     /// This node's build.
     #[must_use]
     pub fn mine(&self) -> Build {
-        if planted::first_release() {
-            return Build::of(None);
-        }
         Build {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             supported: FormatLevel::HIGHEST,
             accepted: match self.hold.load(Ordering::Acquire) {
-                true => self.in_force(),
+                true => self.in_force().max(FormatLevel::FLOOR),
                 false => FormatLevel::HIGHEST,
             },
             access: {
@@ -214,10 +203,7 @@ impl Builds {
 
     /// What this node reports in a Hello.
     #[must_use]
-    pub fn frame(&self) -> Option<pb::Build> {
-        if planted::first_release() {
-            return None;
-        }
+    pub fn frame(&self) -> pb::Build {
         let groups = self.groups.read();
         let mut applied = Vec::new();
         for (id, group) in groups.iter() {
@@ -235,7 +221,7 @@ impl Builds {
             (frame.leads, frame.groups, frame.heir) =
                 (self.leaders.led_by(*me), layout.groups(), layout.heir());
         }
-        Some(frame)
+        frame
     }
 
     /// Reports the disk of this node from now on.
@@ -299,28 +285,13 @@ impl Builds {
     pub fn forget(&self, node: NodeId) {
         self.note_disk(node, false);
         self.disks.note(node, PeerDisk::default());
-        let mut known = self.known.write();
-        self.silent.write().extend(known.remove_entry(&node));
-    }
-
-    /// The last build that `node` has reported to this process, even if it has been silent since.
-    #[must_use]
-    pub fn last_of(&self, node: NodeId) -> Option<Build> {
-        self.of(node).or_else(|| self.silent.read().get(&node).cloned())
-    }
-
-    /// Whether any group here may have logs at the first format level.
-    #[must_use]
-    pub fn uses_first_level(&self) -> bool {
-        let groups = self.groups.read();
-        let mut at_first = groups.values().filter(|group| group.level() == FormatLevel::FIRST);
-        at_first.any(|group| !group.store().view().is_ok_and(|view| view.log_count() == 0))
+        self.known.write().remove(&node);
     }
 
     /// Records the build of `node` from a Hello.
     ///
     /// # Errors
-    /// [`Mismatch::TooOld`] if it can't apply what a group here contains.
+    /// It can't apply the floor, or what a group here contains.
     pub fn record(&self, node: NodeId, frame: Option<&pb::Build>) -> Result<(), Mismatch> {
         let build = Build::of(frame);
         let applied = frame.map(|frame| frame.applied_index.clone()).unwrap_or_default();
@@ -343,11 +314,14 @@ impl Builds {
         let mut known = self.known.write();
         let before = known.insert(node, build.clone());
         drop(known);
-        if supported >= needed {
+        let refused = if supported >= needed.max(FormatLevel::FLOOR) {
             return Ok(());
-        }
-        let install = needed.version().unwrap_or_default();
-        let refused = Mismatch::TooOld { node, runs, level: needed.0, install };
+        } else if needed < FormatLevel::FLOOR {
+            Mismatch::BelowFloor { node, runs }
+        } else {
+            let install = needed.version().unwrap_or_default();
+            Mismatch::TooOld { node, runs, level: needed.0, install }
+        };
         // Hellos are repeated; one line is enough.
         if before.is_none_or(|before| before.version != build.version) {
             tracing::error!(peer = node, "{refused}");
@@ -360,54 +334,53 @@ impl Builds {
 mod tests {
     use quorate_state_machine::{
         apply::ApplyItem,
-        command::{Command, RaiseLevel},
         entry::EntryBuilder,
-        store::{Compression, StoreOptions},
-        types::{GroupId, LogIndex, LogPoint, Term, TimestampMs},
+        store::StoreOptions,
+        types::{LogPoint, TimestampMs},
     };
 
     use super::*;
-    use crate::{observe::Metrics, raft::tail_cache::TailCache};
+    use crate::{
+        observe::Metrics, peer::refusals::Refusal, raft::tail_cache::TailCache,
+        write::levels::raise_to,
+    };
 
-    fn reported(version: &str, level: u32) -> pb::Build {
+    fn reported(version: &str, supported_level: u32, accepted_level: u32) -> pb::Build {
         pb::Build {
             version: version.to_owned(),
-            supported_level: level,
-            accepted_level: level,
+            supported_level,
+            accepted_level,
             ..pb::Build::default()
         }
     }
 
+    fn stops_the_peer(refused: &Mismatch) -> bool {
+        let reason = refused.reason().expect("it is a refusal");
+        Refusal { address: String::new(), reason, message: refused.to_string() }.must_stop()
+    }
+
     #[test]
-    fn a_node_that_reports_no_build_is_of_the_first_release() {
+    fn a_peer_below_the_floor_is_refused_and_may_keep_serving_its_old_cluster() {
         let builds = Builds::default();
-        builds.record(2, None).unwrap();
-        let build = builds.of(2).unwrap();
-        assert_eq!((&*build.version, build.supported), ("0.1.0", FormatLevel(1)));
-        builds.forget(2);
-        assert_eq!(builds.of(2), None);
+        let refused = builds.record(2, Some(&reported("0.9.0", 14, 14))).unwrap_err();
+        let text = refused.to_string();
+        for part in ["node 2 runs 0.9.0", "Stop all nodes"] {
+            assert!(text.contains(part), "{part} is not in {text}");
+        }
+        assert!(!stops_the_peer(&refused));
+        builds.record(3, None).expect_err("it supports no level");
     }
 
     #[test]
     fn a_build_that_cannot_read_a_group_gets_advice_what_to_install() {
         let dir = tempfile::tempdir().unwrap();
-        let options = StoreOptions::new(1 << 20, 1 << 20, Compression::None);
-        let metrics = Arc::new(Metrics::new());
         let open = || {
-            GroupState::open(
-                GroupId(0),
-                dir.path(),
-                options.clone(),
-                metrics.clone(),
-                TailCache::new(0),
-            )
+            let (options, metrics) = (StoreOptions::default(), Arc::new(Metrics::new()));
+            GroupState::open(GroupId(0), dir.path(), options, metrics, TailCache::new(0)).unwrap()
         };
-        let state = open().unwrap();
+        let state = open();
         let mut entry = EntryBuilder::new();
-        entry.push(&Command::RaiseLevel(RaiseLevel {
-            level: FormatLevel(2),
-            version: "0.2.0".to_owned(),
-        }));
+        entry.push(&raise_to(FormatLevel::FLOOR).into());
         let raise = ApplyItem {
             at: LogPoint { term: Term(1), index: LogIndex(1) },
             payload: Some(entry.finish(TimestampMs(1))),
@@ -418,17 +391,23 @@ mod tests {
         drop(state);
 
         let builds = Builds::default();
-        builds.hold(true);
-        assert_eq!(builds.mine().accepted, FormatLevel(1));
-        builds.follow(GroupId(0), open().unwrap());
-        assert_eq!(builds.mine().accepted, FormatLevel(2), "a level never falls");
-        builds.record(2, Some(&reported("0.2.0", 2))).unwrap();
-        builds.record(3, Some(&reported("0.9.0", 7))).unwrap();
-        let refused = builds.record(4, None).unwrap_err();
+        builds.follow(GroupId(0), open());
+        let refused = builds.record(4, Some(&reported("0.9.0", 14, 14))).unwrap_err();
         let text = refused.to_string();
-        for part in ["node 4 runs 0.1.0", "written by a newer version", "install at least 0.2.0"] {
+        for part in ["node 4 runs 0.9.0", "written by a newer version", "install at least 0.10.0"] {
             assert!(text.contains(part), "{part} is not in {text}");
         }
-        assert_eq!(refused.reason(), Some(pb::IdentityReason::TooOld));
+        assert!(stops_the_peer(&refused));
+    }
+
+    #[test]
+    fn no_hold_counts_below_the_floor() {
+        let builds = Builds::default();
+        builds.hold(true);
+        assert_eq!(builds.mine().accepted, FormatLevel::FLOOR);
+        builds.record(2, Some(&reported("0.10.0", 15, 7))).unwrap();
+        assert_eq!(builds.of(2).unwrap().supported, FormatLevel::FLOOR);
+        builds.forget(2);
+        assert_eq!(builds.of(2), None);
     }
 }

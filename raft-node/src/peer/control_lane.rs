@@ -15,7 +15,6 @@ use futures::{
 use quorate_proto::raft::v1::{
     self as pb, control_frame::Request, control_reply_frame::Reply, peer_error::Kind,
 };
-use quorate_state_machine::planted;
 
 use super::{
     endpoint::{Shared, check_own_vote, error},
@@ -116,7 +115,7 @@ async fn decide(shared: &Shared, frame: pb::ControlFrame) -> Result<Reply, pb::P
                 .map(Reply::Placement)
                 .ok_or_else(|| error(Kind::Unavailable, "the node is starting"))
         }
-        Some(Request::Leadership(call)) if call.request.is_some() && !planted::first_release() => {
+        Some(Request::Leadership(call)) if call.request.is_some() => {
             let reply = shared.host.leadership(call).await;
             reply
                 .map(Reply::Leadership)

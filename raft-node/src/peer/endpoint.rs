@@ -109,7 +109,7 @@ impl PeerEndpoint {
             refused: refused.map(|m| m.to_string()).unwrap_or_default(),
             start: start_frame(shared.me.start()),
             whereabouts: self.whereabouts(),
-            build: shared.host.builds().frame(),
+            build: Some(shared.host.builds().frame()),
             wall_ms: shared.host.clock().map(|clock| clock.own_ms()),
         })
     }

@@ -52,18 +52,6 @@ impl PeerFacts {
         self.builds.of(node)
     }
 
-    /// See [`Builds::last_of`].
-    #[must_use]
-    pub fn last_build(&self, node: NodeId) -> Option<Build> {
-        self.builds.last_of(node)
-    }
-
-    /// See [`Builds::uses_first_level`].
-    #[must_use]
-    pub fn uses_first_level(&self) -> bool {
-        self.builds.uses_first_level()
-    }
-
     /// Asks a member what it has applied. Returns whether that is everything up to `index`.
     pub async fn has_applied(&self, group: &Group, node_id: NodeId, index: LogIndex) -> bool {
         self.answers(group, node_id).await

@@ -36,7 +36,7 @@ const ANSWER_BYTES: usize = 1 << 20;
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Nodes of release 0.9.0 report and recognise [`Verification::Pending`] only by this text.
+/// [`Verification::Pending`], for people.
 pub const VERIFYING: &str = "its data is still being verified";
 
 /// How far a replica has got with reading its state back, without finding damage.
@@ -176,16 +176,12 @@ impl RemoteView {
     /// [`CallError`], also if it finds damage.
     pub async fn verify(&mut self) -> Result<Verification, CallError> {
         match self.ask(None, true).await {
-            Err(CallError::Remote { kind, message, .. })
-                if kind == Kind::Verifying || message == VERIFYING =>
-            {
-                Ok(Verification::Pending)
-            }
+            Err(CallError::Remote { kind: Kind::Verifying, .. }) => Ok(Verification::Pending),
             answer => answer.map(|_| Verification::Passed),
         }
     }
 
-    /// Which members have a record. The list of a release before 0.10.0 is empty.
+    /// Which members have a record.
     ///
     /// # Errors
     /// [`CallError`].

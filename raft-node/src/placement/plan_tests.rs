@@ -179,61 +179,67 @@ fn disks_that_no_move_can_relieve_are_named() {
     assert!(unrelieved(&world)[0].starts_with("the disk of node 1 is above its limit of 80 %"));
 }
 
-/// docs/operating/sizing.md quotes what this prints.
-#[test]
-fn a_hundred_nodes_get_even_shares_of_512_groups() {
-    let mut world = World::new(3, 100, 3, 512, 1);
-    let copies = world.settle();
-    let loads = world.loads();
-    assert!(loads.iter().all(|load| (15..=16).contains(load)), "{loads:?}");
-    assert_eq!((copies, world.cluster().score().1), (loads[3..].iter().sum(), 0));
-    let led = |id| world.groups.iter().filter(|group| group.leader == Some(id)).count();
-    let (least, most) = ((1..=100).map(led).min().unwrap(), (1..=100).map(led).max().unwrap());
-    assert!(least >= 3 && most <= 7, "{least} to {most}");
-    let shares = |a, b| world.groups.iter().any(|group| group.is_on(a) && group.is_on(b));
-    let pairs =
-        (1..=100).flat_map(|a| (1..a).map(move |b| (a, b))).filter(|(a, b)| shares(*a, *b)).count();
-    world.node(50).health = Health::Lost;
-    let at_once = world.cluster().plan(|_| None).iter().filter(|step| step.started).count();
-    assert_eq!((at_once, world.settle()), (loads[49], loads[49]));
-    println!(
-        "{copies} copies; {least} to {most} leaders; {pairs} of 4950 pairs share a group; {at_once} repairs at once"
-    );
-}
+mod long_running {
+    use super::*;
 
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(48))]
-
+    /// docs/operating/sizing.md quotes what this prints.
     #[test]
-    fn plans_end_whatever_happens_to_the_nodes(
-        replicas in prop_oneof![Just(3), Just(5)],
-        nodes in prop_oneof![5_u64..12, 5_u64..=100],
-        zones in 1_u64..6,
-        groups in 1_u32..48,
-        events in prop::collection::vec((any::<u64>(), 0..8), 0..8),
-        seed: u64,
-    ) {
-        let mut world = World::new(replicas, nodes, zones, groups, seed);
-        world.settle();
-        for group in &world.groups {
-            let used: BTreeSet<_> = group.voters.iter().map(|id| id % zones).collect();
-            prop_assert_eq!((group.voters.len(), used.len()), (replicas, replicas.min(zones as usize)));
-        }
-        for (id, event) in events {
-            let Some(node) = world.nodes.get_mut(&(1 + id % nodes)) else { continue };
-            match event {
-                0 => node.health = Health::Lost,
-                1 => node.health = Health::Down,
-                2 => node.duty = NodeDuty::Leave,
-                3 => node.duty = NodeDuty::Read,
-                4 => node.total_bytes = 100 * (1 + id % 20),
-                5 => node.zone = "new".to_owned(),
-                6 => world.replicas = 8 - world.replicas,
-                _ => drop(world.nodes.remove(&(1 + id % nodes))),
-            }
+    fn a_hundred_nodes_get_even_shares_of_512_groups() {
+        let mut world = World::new(3, 100, 3, 512, 1);
+        let copies = world.settle();
+        let loads = world.loads();
+        assert!(loads.iter().all(|load| (15..=16).contains(load)), "{loads:?}");
+        assert_eq!((copies, world.cluster().score().1), (loads[3..].iter().sum(), 0));
+        let led = |id| world.groups.iter().filter(|group| group.leader == Some(id)).count();
+        let (least, most) = ((1..=100).map(led).min().unwrap(), (1..=100).map(led).max().unwrap());
+        assert!(least >= 3 && most <= 7, "{least} to {most}");
+        let shares = |a, b| world.groups.iter().any(|group| group.is_on(a) && group.is_on(b));
+        let pairs = (1..=100)
+            .flat_map(|a| (1..a).map(move |b| (a, b)))
+            .filter(|(a, b)| shares(*a, *b))
+            .count();
+        world.node(50).health = Health::Lost;
+        let at_once = world.cluster().plan(|_| None).iter().filter(|step| step.started).count();
+        assert_eq!((at_once, world.settle()), (loads[49], loads[49]));
+        println!(
+            "{copies} copies; {least} to {most} leaders; {pairs} of 4950 pairs share a group; {at_once} repairs at once"
+        );
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(48))]
+
+        #[test]
+        fn plans_end_whatever_happens_to_the_nodes(
+            replicas in prop_oneof![Just(3), Just(5)],
+            nodes in prop_oneof![5_u64..12, 5_u64..=100],
+            zones in 1_u64..6,
+            groups in 1_u32..48,
+            events in prop::collection::vec((any::<u64>(), 0..8), 0..8),
+            seed: u64,
+        ) {
+            let mut world = World::new(replicas, nodes, zones, groups, seed);
             world.settle();
-            let left = world.cluster().plan(|_| None);
-            prop_assert!(left.first().is_none_or(|step| !step.obstacle.contains("first")), "{left:?}");
+            for group in &world.groups {
+                let used: BTreeSet<_> = group.voters.iter().map(|id| id % zones).collect();
+                prop_assert_eq!((group.voters.len(), used.len()), (replicas, replicas.min(zones as usize)));
+            }
+            for (id, event) in events {
+                let Some(node) = world.nodes.get_mut(&(1 + id % nodes)) else { continue };
+                match event {
+                    0 => node.health = Health::Lost,
+                    1 => node.health = Health::Down,
+                    2 => node.duty = NodeDuty::Leave,
+                    3 => node.duty = NodeDuty::Read,
+                    4 => node.total_bytes = 100 * (1 + id % 20),
+                    5 => node.zone = "new".to_owned(),
+                    6 => world.replicas = 8 - world.replicas,
+                    _ => drop(world.nodes.remove(&(1 + id % nodes))),
+                }
+                world.settle();
+                let left = world.cluster().plan(|_| None);
+                prop_assert!(left.first().is_none_or(|step| !step.obstacle.contains("first")), "{left:?}");
+            }
         }
     }
 }

@@ -8,7 +8,6 @@ use quorate_proto::{
     admin::v1::GroupRestore,
     raft::v1::{NodeReport, PlacementCall, Rehearsal, RehearsalCall},
 };
-use quorate_state_machine::level::FormatLevel;
 
 use super::{Placement, survey::REPORT_WITHIN};
 use crate::{
@@ -63,7 +62,6 @@ impl Placement {
 
     fn can_have_restores(&self) -> bool {
         self.replicas.placement().is_some()
-            && self.replicas.first().group().state().level() >= FormatLevel::SERVICE
     }
 
     /// Keeps `peer::restores` informed from now on. To be called before the replicas start.

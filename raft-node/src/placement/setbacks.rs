@@ -43,7 +43,7 @@ impl Setbacks {
         let before = self.failures(group, to);
         let pause = BACKOFF.doubled(before);
         let text = format!("the move of group {group} to node {to} was given up: {why}");
-        let sender_damaged = copy.is_some_and(CopyReport::failed_by_damage);
+        let sender_damaged = copy.is_some_and(CopyReport::sender_damaged);
         let setback = Setback { failures: before + 1, retry_at: now + pause, sender_damaged, text };
         self.0.insert((group, to), setback);
     }
@@ -109,15 +109,13 @@ mod tests {
             let now = crate::runtime::now();
             let mut setbacks = Setbacks::default();
             setbacks.note(1, 4, why, transfers.reports(1).first(), now);
-            let mut response = GetPlacementResponse {
+            let response = GetPlacementResponse {
                 obstacles: setbacks.recent(now),
                 abandoned: setbacks.abandoned(now),
                 ..GetPlacementResponse::default()
             };
             assert_eq!(response.failed_by_damage(1, 4), expected, "{why}");
             assert!(!response.failed_by_damage(1, 5));
-            response.abandoned.clear();
-            assert_eq!(response.failed_by_damage(1, 4), !expected, "0.9.0 sends only the text");
         }
     }
 }

@@ -120,11 +120,8 @@ impl Placement {
         let canvass = Canvass { group: first.id.0, nodes, ..Canvass::default() };
         let reached = if node == first.node_id() {
             reach::reached(&self.client, first, &canvass).await
-        } else if let Some(reply) = reach::ask(&self.client, first, node, canvass).await.ok()? {
-            reply.reached
         } else {
-            // A release before 0.10.0 can't be asked.
-            return Some(Vec::new());
+            reach::ask(&self.client, first, node, canvass).await.ok()?.reached
         };
         Some(others.into_iter().filter(|other| !reached.contains(other)).collect())
     }

@@ -12,8 +12,6 @@ use std::{
     sync::atomic::{AtomicBool, Ordering},
 };
 
-use quorate_state_machine::level::FormatLevel;
-
 use super::{compaction::LogSize, group::Group};
 use crate::{
     fitness::{Fitness, group_set},
@@ -31,8 +29,6 @@ pub(super) fn decide(group: &Group, log: &impl LogSize, limit_bytes: u64, fitnes
     signals.is_backlogged.store(is_backlogged, Ordering::Release);
 
     let reports = fitness.of_peers();
-    // Below that level, a node may be too old to report.
-    let all_report = group.state().level() >= FormatLevel::SERVICE;
     let mut has_backlog = false;
     let mut others = BTreeSet::<NodeId>::new();
     for voter in vitals.voters {
@@ -41,7 +37,7 @@ pub(super) fn decide(group: &Group, log: &impl LogSize, limit_bytes: u64, fitnes
             report => report.map(|report| group_set::contains(&report.backlogged, group.id)),
         };
         has_backlog |= reported == Some(true);
-        if !reported.unwrap_or(all_report) {
+        if reported == Some(false) {
             others.insert(voter);
         }
     }

@@ -10,7 +10,7 @@ use openraft::Membership;
 use quorate_proto::admin::v1::GroupRestore;
 use quorate_state_machine::{
     apply::ApplyItem,
-    command::{Command, ForkGroup, RaiseLevel},
+    command::{Command, ForkGroup},
     entry::EntryBuilder,
     level::FormatLevel,
     split::Share,
@@ -22,6 +22,7 @@ use super::{generations, log_storage::log_id, types::alias::StoredMembership};
 use crate::{
     durable::sync_dir,
     member::{Listed, NodeAddress, Placed},
+    write::levels::raise_to,
 };
 
 /// The fork's first entry.
@@ -74,13 +75,11 @@ impl Fork {
         };
         let first = first_entry(&self.restore);
         let next = LogIndex(copy.applied().unwrap_or_default().index.0 + 1);
-        let level = FormatLevel::SERVICE;
-        let version = level.version().expect("invariant: this build has the level").to_owned();
         let time = TimestampMs(self.restore.time_ms);
         Ok([
             ApplyItem {
                 at: LogPoint { index: next, ..first },
-                payload: entry(RaiseLevel { level, version }.into()),
+                payload: entry(raise_to(FormatLevel::FLOOR).into()),
                 membership: None,
             },
             ApplyItem {

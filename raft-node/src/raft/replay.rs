@@ -4,7 +4,9 @@ use std::io;
 
 use quorate_proto::copy::v1::{Salvaged, Unconfirmed, UnconfirmedRemoval, Voters};
 use quorate_state_machine::{
-    entry::EntryView,
+    apply::ApplyItem,
+    entry::{EntryBuilder, EntryView},
+    level::FormatLevel,
     store::{ReadView, Store},
     types::{LogIndex, LogPoint, TimestampMs},
     view::ViewError,
@@ -16,10 +18,51 @@ use super::{
     state_machine::{adopt, apply_item},
     types::alias::StoredMembership,
 };
-use crate::log_store::Point;
+use crate::{log_store::Point, write::levels::raise_to};
 
 /// Logs that are compared at a time.
 const PAGE: usize = 1024;
+
+/// Makes a private copy of a state ready to be read: [`all_entries`], and then [`raise_to_floor`].
+///
+/// # Errors
+/// As those.
+pub async fn whole_log(
+    store: &Store,
+    log: &impl RaftLog,
+    divided_at: Option<LogIndex>,
+    progress: impl FnMut(LogIndex, LogIndex),
+) -> io::Result<Salvaged> {
+    let salvaged = all_entries(store, log, divided_at, progress).await?;
+    raise_to_floor(store)?;
+    Ok(salvaged)
+}
+
+/// Does for a private copy what a group below the floor does with a majority (`write::floor`). The
+/// raise takes the next log index, so no entry of the group may be applied after it.
+///
+/// # Errors
+/// The state can't be read or written.
+pub fn raise_to_floor(store: &Store) -> io::Result<()> {
+    let view = store.view().map_err(io::Error::other)?;
+    // A state without any entry stays recognizable as one that was never received.
+    let Some(last) = view.applied().filter(|_| view.level() < FormatLevel::FLOOR) else {
+        return Ok(());
+    };
+    let mut entry = EntryBuilder::new();
+    entry.push(&raise_to(FormatLevel::FLOOR).into());
+    let raise = ApplyItem {
+        at: LogPoint { index: LogIndex(last.index.0 + 1), ..last },
+        // The group's own time ages nothing.
+        payload: Some(entry.finish(view.clock().unwrap_or(view.log_time()))),
+        membership: None,
+    };
+    let outcomes = crate::runtime::in_place(|| store.apply(&[raise])).map_err(io::Error::other)?;
+    for outcome in outcomes.into_iter().flatten() {
+        outcome.result.map_err(|why| io::Error::other(why.to_string()))?;
+    }
+    store.flush().map(drop).map_err(io::Error::other)
+}
 
 /// Applies all entries of `log` that `store` lacks, committed or not, and flushes it. `progress` gets the last index
 /// applied, and the last index of the log.
@@ -28,7 +71,7 @@ const PAGE: usize = 1024;
 ///
 /// # Errors
 /// The log or the state can't be read, there is a gap between them, or the disk is full.
-pub async fn whole_log(
+pub async fn all_entries(
     store: &Store,
     log: &impl RaftLog,
     divided_at: Option<LogIndex>,

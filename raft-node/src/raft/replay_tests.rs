@@ -85,7 +85,7 @@ impl Node {
 
     /// The commit index, its time, and the unconfirmed offsets.
     async fn replay(&self) -> io::Result<(u64, u64, Vec<(String, u64)>)> {
-        let salvaged = whole_log(&self.store, &self.log, None, |_, _| {}).await?;
+        let salvaged = all_entries(&self.store, &self.log, None, |_, _| {}).await?;
         let unconfirmed = salvaged.unconfirmed.into_iter().map(|log| (log.log, log.from_offset));
         Ok((salvaged.committed_index, salvaged.committed_ms, unconfirmed.collect()))
     }
@@ -94,6 +94,18 @@ impl Node {
 fn history() -> Vec<RawEntry> {
     let (a, b) = (|| Some(append("a")), Some(create("b")));
     entries(vec![Some(create("a")), Some(create("idle")), a(), None, a(), b, a()])
+}
+
+#[tokio::test]
+async fn an_old_state_is_raised_after_its_last_entry_and_keeps_its_time() {
+    let node = Node::new(history(), 2, None).await;
+    let salvaged = whole_log(&node.store, &node.log, None, |_, _| {}).await.unwrap();
+    assert_eq!((salvaged.committed_index, salvaged.committed_ms), (2, 1002));
+    let view = node.store.view().unwrap();
+    assert_eq!((view.level(), view.clock()), (FormatLevel::FLOOR, Some(TimestampMs(1006))));
+    assert_eq!(view.log(&LogName::new("a").unwrap()).unwrap().unwrap().next_offset.0, 3);
+    raise_to_floor(&node.store).unwrap();
+    assert_eq!(node.store.applied().unwrap().index, LogIndex(7), "it is raised once");
 }
 
 #[tokio::test]

@@ -218,6 +218,21 @@ impl GroupState {
         FormatLevel(self.level.load(Ordering::Acquire))
     }
 
+    /// Whether the group still has to raise its level before it does anything else (`write::floor`).
+    #[must_use]
+    pub fn is_below_floor(&self) -> bool {
+        self.level() < FormatLevel::FLOOR
+    }
+
+    /// Waits until the group is not below the floor.
+    pub async fn reaches_floor(&self) {
+        // A new level is published before the entry or the snapshot that brings it.
+        let mut applied = self.watch_applied();
+        while self.is_below_floor() {
+            applied.changed().await.expect("invariant: the state keeps its sender");
+        }
+    }
+
     /// The version of the table of principals that is applied.
     #[must_use]
     pub fn access_revision(&self) -> AccessRevision {

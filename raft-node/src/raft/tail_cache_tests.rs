@@ -172,7 +172,7 @@ fn a_command() -> impl Strategy<Value = Command> {
 fn the_record_of_a_change_of_principals_is_cached_like_an_append() {
     let mut pair = Pair::new(1 << 20);
     let level =
-        Command::RaiseLevel(RaiseLevel { level: FormatLevel::ACCESS, version: "0.3.0".to_owned() });
+        Command::RaiseLevel(RaiseLevel { level: FormatLevel::FLOOR, version: "0.10.0".to_owned() });
     let change = Command::SetAccess(AccessChange {
         expected: AccessRevision(0),
         revision: None,

@@ -2,7 +2,7 @@
 //!
 //! A runner reports to every node, which takes no Raft entry. A confirmation is a contact too, and
 //! reaches all replicas of its group. A cut asks for one if a bound on loss depends on it, or if
-//! no runner reports, as those of release 0.8.0 don't. A group that writes entries anyway also asks
+//! no runner reports. A group that writes entries anyway also asks
 //! from time to time, so that a restarted node knows how long the mirror has been silent. Times are
 //! measured on the boot clock.
 
@@ -11,7 +11,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use quorate_proto::admin::v1::{LinkContact, RunnerStatus};
 use quorate_state_machine::{
-    level::FormatLevel,
     mirror::{Contact, Link, LinkName, Role},
     store::ReadView,
     types::{GroupId, TimestampMs},
@@ -109,7 +108,7 @@ impl Contacts {
         self.links.lock().retain(|source, _| present.contains(source));
     }
 
-    /// The contact of a link in `view`. `None` at a copy, and at a format level without contacts.
+    /// The contact of a link in `view`. `None` at a copy.
     ///
     /// # Errors
     /// The state can't be read.
@@ -119,7 +118,7 @@ impl Contacts {
         view: &ReadView,
         link: &Link,
     ) -> Result<Option<LinkContact>, ViewError> {
-        if link.role != Role::Source || view.level() < FormatLevel::SAFEGUARDS {
+        if link.role != Role::Source {
             return Ok(None);
         }
         let row = view.contact(&link.key)?;

@@ -83,7 +83,7 @@ impl Repair {
         let answer = self.ask_peer(replica.group().id, &member, question);
         match runtime::timeout(MEMBER_TIMEOUT, answer).await {
             Ok(Ok(mut replies)) => {
-                replies.pop().unwrap_or_else(|| reply(Verdict::Unknown, "it needs an upgrade"))
+                replies.pop().unwrap_or_else(|| reply(Verdict::Unknown, "its answer is empty"))
             }
             Ok(Err(CallError::Remote { message, .. })) => reply(Verdict::Unknown, message),
             Ok(Err(error)) => reply(Verdict::Silent, format!("it does not answer ({error})")),

@@ -3,7 +3,6 @@
 use quorate_proto::raft::v1::{CopyQuestion, CopyReply, copy_reply::Verdict};
 use quorate_state_machine::{
     keys::BatchKey,
-    level::FormatLevel,
     read::LogRange,
     store::ReadView,
     types::{GroupId, Incarnation, Offset},
@@ -118,15 +117,14 @@ pub(super) fn advice(state: &GroupState, lost: &LogRange) -> Result<String, View
     let table = log.and_then(|log| log.table);
     let from = lost.offsets.start;
     let before = lost.offsets.end;
-    let upgrade = if state.level() < FormatLevel::SERVICE { "finish the upgrade and " } else { "" };
     let give_up = command(Destructive::LogGiveUp, &format!("LOG --from {from} --before {before}"));
     let remedy = if table.is_some_and(|table| table.may_have_rows_in(&lost.offsets)) {
         format!(
-            "{upgrade}run `{give_up} --compact`. That keeps this table's rows, but also removes \
+            "run `{give_up} --compact`. That keeps this table's rows, but also removes \
              the earlier records from its log"
         )
     } else {
-        format!("{upgrade}run `{give_up}`")
+        format!("run `{give_up}`")
     };
     Ok(format!(
         "{SEARCH}. If the log has a mirror, save the records from there. Only if no other copy is \

@@ -11,7 +11,6 @@ use std::{
 
 use futures::{StreamExt, stream::FuturesUnordered};
 use parking_lot::Mutex;
-use quorate_proto::raft::v1::peer_error::Kind;
 use quorate_state_machine::{
     read::Damage,
     types::{GroupId, LogIndex},
@@ -123,22 +122,20 @@ impl Repair {
             reasons.insert(voter.node_id, "it does not answer".to_owned());
             answers.push(ask(voter, Duration::ZERO));
         }
-        // The loop also ends if all voters run a release that can't verify.
         let passed = async {
             while let Some((voter, answer)) = answers.next().await {
                 pending.remove(&voter.node_id);
                 match answer {
-                    Some(Ok(Verification::Passed)) => break,
-                    Some(Ok(Verification::Pending)) => {
+                    Ok(Verification::Passed) => break,
+                    Ok(Verification::Pending) => {
                         pending.insert(voter.node_id);
                         reasons.insert(voter.node_id, VERIFYING.to_owned());
                         answers.push(ask(voter, POLL));
                     }
-                    Some(Err(why)) => {
+                    Err(why) => {
                         reasons.insert(voter.node_id, why);
                         answers.push(ask(voter, POLL));
                     }
-                    None => drop(reasons.insert(voter.node_id, "it needs an upgrade".to_owned())),
                 }
             }
         };
@@ -153,20 +150,18 @@ impl Repair {
         })
     }
 
-    /// `None` if the voter's release does not know the request.
     async fn ask_to_verify(
         self: &Arc<Self>,
         group: GroupId,
         voter: &PeerAddress,
-    ) -> Option<Result<Verification, String>> {
+    ) -> Result<Verification, String> {
         if voter.node_id == self.client.me().node_id {
-            return Some(self.verify_own(group).await);
+            return self.verify_own(group).await;
         }
         let open = RemoteView::open(self.client.clone(), self.client.route(voter), group);
         match async { open.await?.verify().await }.await {
-            Err(CallError::Remote { kind: Kind::Malformed, .. }) => None,
-            Err(CallError::Remote { message, .. }) => Some(Err(message)),
-            answer => Some(answer.map_err(|error| error.to_string())),
+            Err(CallError::Remote { message, .. }) => Err(message),
+            answer => answer.map_err(|error| error.to_string()),
         }
     }
 

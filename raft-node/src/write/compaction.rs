@@ -5,7 +5,6 @@ use std::{sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     command::{Command, Compact},
-    level::FormatLevel,
     outcome::Accepted,
     types::Incarnation,
     view::ViewError,
@@ -64,8 +63,7 @@ impl Compactor {
     }
 
     async fn due(&self) -> Result<Vec<Incarnation>, ViewError> {
-        if self.group.role() != Role::Leader || self.group.state().level() < FormatLevel::SAFEGUARDS
-        {
+        if self.group.role() != Role::Leader {
             return Ok(Vec::new());
         }
         let view = self.group.view()?;

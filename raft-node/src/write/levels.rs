@@ -1,20 +1,15 @@
-//! Raises the format levels of groups (`quorate_state_machine::level`).
+//! Raises the format levels of groups above the floor (`quorate_state_machine::level`).
 //!
 //! The leader raises a group's level as soon as every member, learners included, accepts a higher
-//! one. A member whose build does not support the new level would have to stop; one of the first
-//! release would even continue, with a state that differs from the others'. So the leader asks all
-//! members immediately before, and a member that does not answer counts as one that does not
+//! one. A member whose build does not support the new level would have to stop. So the leader asks
+//! all members immediately before, and a member that does not answer counts as one that does not
 //! support it.
-//!
-//! A new cluster is the exception. It accepts no log until it has its level (`api::levels`), so a
-//! founder that has gone down counts with the build that it last reported.
 
 use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     command::{Command, RaiseLevel},
     level::FormatLevel,
-    planted,
     types::LogIndex,
 };
 
@@ -113,34 +108,22 @@ impl Levels {
         }
     }
 
-    /// Whether the group belongs to a new cluster, and still has the level that it was created with.
-    #[must_use]
-    pub fn is_new(&self, group: &Group) -> bool {
-        group.state().level() == FormatLevel::FIRST && !self.peers.uses_first_level()
-    }
-
     /// The group's level and what holds it back, as far as this node knows.
     #[must_use]
     pub fn of(&self, group: &Group) -> GroupLevel {
         let me = group.node_id();
-        let is_new = self.is_new(group);
         let deciding = self.deciding(group);
         let members: BTreeSet<NodeId> =
             deciding.iter().flat_map(|group| group.members().nodes.into_keys()).collect();
         let builds: Vec<_> = members
             .into_iter()
             .map(|node| {
-                let build = if node == me {
-                    Some(self.peers.mine())
-                } else if is_new {
-                    self.peers.last_build(node)
-                } else {
-                    self.peers.build(node)
-                };
+                let build =
+                    if node == me { Some(self.peers.mine()) } else { self.peers.build(node) };
                 HeldBack { node, build }
             })
             .collect();
-        group_level(group.state().level(), builds)
+        group_level(group.state().level(), FormatLevel::HIGHEST, builds)
     }
 
     /// On the leader: the levels that the group may be raised to now. `None`: not now.
@@ -157,9 +140,6 @@ impl Levels {
         if by_hand {
             standing.accepted = standing.possible;
         }
-        if planted::is("level_raised_too_early") && !planted::first_release() {
-            standing.accepted = FormatLevel::HIGHEST;
-        }
         Some(standing)
     }
 
@@ -173,7 +153,8 @@ impl Levels {
         Err(NotRaised::HeldBack(standing))
     }
 
-    /// Raises the group whenever possible, until it has the highest level or its core stops.
+    /// Raises a group that has reached the floor whenever possible, until it has the highest level or
+    /// its core stops.
     pub async fn run(self: Arc<Self>, group: Group, proposer: Proposer, admission: Admission) {
         let mut logged = Vec::new();
         while group.vitals().stopped.is_none() {
@@ -221,7 +202,8 @@ fn settled_lists(groups: &[Group]) -> Option<Vec<LogIndex>> {
     lists.map(|list| (!list.changing && !list.nodes.is_empty()).then_some(list.log_index)).collect()
 }
 
-fn raise_to(level: FormatLevel) -> RaiseLevel {
+/// The command that raises a group to a level that this build supports.
+pub(crate) fn raise_to(level: FormatLevel) -> RaiseLevel {
     let version = level.version().expect("only known levels are supported here");
     RaiseLevel { level, version: version.to_owned() }
 }
@@ -242,17 +224,18 @@ pub fn list(by: &[HeldBack]) -> String {
     by.iter().map(HeldBack::to_string).collect::<Vec<_>>().join(", ")
 }
 
-fn group_level(level: FormatLevel, members: Vec<HeldBack>) -> GroupLevel {
+/// `highest` is the level that this build supports.
+fn group_level(level: FormatLevel, highest: FormatLevel, members: Vec<HeldBack>) -> GroupLevel {
+    // No member can keep a group from the floor.
+    let certain = level.max(FormatLevel::FLOOR);
     let lowest = |of: fn(&Build) -> FormatLevel| {
-        let each = members.iter().map(|member| member.build.as_ref().map_or(level, of));
-        // Never beyond what this build supports.
-        each.min().unwrap_or(level).clamp(level, FormatLevel::HIGHEST)
+        let each = members.iter().map(|member| member.build.as_ref().map_or(certain, of));
+        each.min().unwrap_or(certain).clamp(certain, highest)
     };
     let (possible, accepted) = (lowest(|build| build.supported), lowest(|build| build.accepted));
-    let below = |member: &HeldBack| {
-        member.build.as_ref().is_none_or(|build| build.accepted < FormatLevel::HIGHEST)
-    };
-    let held_back_by = match level < FormatLevel::HIGHEST {
+    let below =
+        |member: &HeldBack| member.build.as_ref().is_none_or(|build| build.accepted < highest);
+    let held_back_by = match certain < highest {
         true => members.into_iter().filter(below).collect(),
         false => Vec::new(),
     };
@@ -279,20 +262,28 @@ mod tests {
     #[test]
     fn a_group_rises_no_higher_than_every_member_supports() {
         type Case<'a> = (u32, &'a [Option<(u32, u32)>], (u32, u32), &'a str);
-        let table: [Case<'_>; 7] = [
-            (1, &[Some((15, 15)), Some((15, 15))], (15, 15), ""),
-            (1, &[Some((15, 15)), Some((1, 1))], (1, 1), "node 2 runs 0.1.0"),
-            (1, &[Some((15, 15)), None], (1, 1), "node 2 does not answer"),
-            (1, &[Some((15, 1)), Some((15, 15))], (15, 1), "node 1 runs 0.15.0 with upgrade.hold"),
+        let highest = FormatLevel(16);
+        let table: [Case<'_>; 8] = [
+            (15, &[Some((16, 16)), Some((16, 16))], (16, 16), ""),
+            (15, &[Some((16, 16)), Some((15, 15))], (15, 15), "node 2 runs 0.15.0"),
+            (15, &[Some((16, 16)), None], (15, 15), "node 2 does not answer"),
+            (
+                15,
+                &[Some((16, 15)), Some((16, 16))],
+                (16, 15),
+                "node 1 runs 0.16.0 with upgrade.hold",
+            ),
             // A node of a later release waits for this one.
-            (1, &[Some((16, 16)), Some((15, 15))], (15, 15), ""),
+            (15, &[Some((17, 17)), Some((16, 16))], (16, 16), ""),
             // At the highest level of this build nothing is held back, and no level falls.
-            (15, &[Some((15, 15)), None], (15, 15), ""),
-            (15, &[Some((15, 15)), Some((1, 1))], (15, 15), ""),
+            (16, &[Some((16, 16)), None], (16, 16), ""),
+            (16, &[Some((16, 16)), Some((15, 15))], (16, 16), ""),
+            // The floor is reached in any case.
+            (7, &[Some((16, 16)), None], (15, 15), "node 2 does not answer"),
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();
-            let standing = group_level(FormatLevel(level), members);
+            let standing = group_level(FormatLevel(level), highest, members);
             assert_eq!(
                 (standing.possible, standing.accepted, &*list(&standing.held_back_by)),
                 (FormatLevel(possible), FormatLevel(accepted), by)

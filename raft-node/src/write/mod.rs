@@ -2,8 +2,9 @@
 //!
 //! - `admission`: limits the bytes of commands in flight, and refuses appends while disks are full.
 //! - `proposer`: merges waiting commands into Raft entries.
-//! - `stamps`: what a leader's entries say about the time; `outage`: what only lower format levels need for that.
-//! - `levels`: raises a group's format level once all its members support the new format.
+//! - `stamps`: what a leader's entries say about the time.
+//! - `floor`: raises a new or an old group to the format level at which it serves.
+//! - `levels`: raises that level further, once all its members support the new format.
 //! - `chores`: submits, logs and counts the steps that the following modules propose.
 //! - `retention`: proposes checks of the logs that have records to remove.
 //! - `compaction`: proposes the steps that build and remove the rows of compacted topics.
@@ -17,9 +18,9 @@ pub mod admission;
 mod chores;
 pub mod compaction;
 pub mod expiry;
+pub mod floor;
 pub mod grace;
 pub mod levels;
-mod outage;
 pub mod proposer;
 pub mod retention;
 pub mod splits;

@@ -123,6 +123,12 @@ async fn run(
                 }
             }
         }
+        if group.state().is_below_floor() {
+            // Such a group can't decode this task's entries. `floor` proposes its only one.
+            let callers = taken.drain(..).map(|taken| (taken.answer, taken.permit)).collect();
+            answer_all(callers, Err(WriteFailure::NotLeader(None)));
+            continue;
+        }
         wait_for_company(&mut taken, &mut waiting).await;
         // The entry grows while this waits, because the queue is drained afterwards.
         let slot = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
@@ -130,11 +136,6 @@ async fn run(
         stamps.prepare().await;
         runtime::gather(|| waiting.len()).await;
         let stamp = stamps.now();
-        if let Some(opening) = stamps.opening(stamp) {
-            let empty = EntryBuilder::for_stamp(opening).finish(opening.time);
-            // Whatever fails this entry also fails the next one, which reports it.
-            let _proposed = group.propose(empty, drop).await;
-        }
         let mut entry = EntryBuilder::for_stamp(stamp);
         let (mut packed, mut bytes) = (Vec::new(), entry.len());
         while bytes < TARGET_ENTRY_BYTES

@@ -16,7 +16,6 @@ use std::{
 use quorate_state_machine::{
     clock::Stamp,
     command::{Command, Retain},
-    level::FormatLevel,
     types::{Incarnation, LogName, TimestampMs},
     view::ViewError,
 };
@@ -69,8 +68,7 @@ pub async fn run(
     // Busy logs are due again at once, and are listed before all others. So each pass goes to the end of the list.
     let mut after = None;
     while group.vitals().stopped.is_none() {
-        let leads = group.role() == Role::Leader && group.state().level() >= FormatLevel::RETENTION;
-        let due = match leads {
+        let due = match group.role() == Role::Leader {
             true => due(&group, after, &stamps, grace.clone()).await,
             false => Ok(Vec::new()),
         };

@@ -6,21 +6,16 @@ use std::{sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use quorate_state_machine::{
     clock::{Stamp, Tenure, Trust},
-    level::FormatLevel,
     planted,
     store::ReadView,
     types::{Term, TimestampMs},
 };
 
-use super::outage;
 use crate::{
     clock::{AgreedClock, BootInstant, Clock},
     raft::group::{Group, Role},
     runtime,
 };
-
-/// How long a new leader's first entry waits for the state to reach the leader's term.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long one entry waits for the peers' clocks, after a start or a step of this node's clock. If they
 /// don't agree by then, no further entry waits until they have.
@@ -31,17 +26,13 @@ const AGREEMENT_TIMEOUT: Duration = Duration::from_millis(250);
 struct InTerm {
     term: Term,
     since: BootInstant,
-    /// See [`outage`]. `None` unless it was measured.
-    outage_ms: Option<u64>,
     /// The last entry has waited in vain for an agreed time.
     has_timed_out: bool,
-    /// This node has made an entry as the term's leader.
-    is_opened: bool,
 }
 
 impl InTerm {
     fn beginning(term: Term, since: BootInstant) -> Self {
-        Self { term, since, outage_ms: None, has_timed_out: false, is_opened: false }
+        Self { term, since, has_timed_out: false }
     }
 }
 
@@ -73,18 +64,7 @@ impl Stamps {
     /// Waits briefly for what the next entry needs in order to get the right date.
     pub(super) async fn prepare(&self) {
         self.check_term();
-        let InTerm { term, outage_ms, has_timed_out, .. } = *self.in_term.lock();
-        let state = self.group.state();
-        if outage_ms.is_none() && outage::is_measured(&self.group, self.grant_ms) {
-            let mut applied = state.watch_applied();
-            let reached = async { applied.wait_for(|at| at.term >= term).await.is_ok() };
-            // If it takes longer, a later entry makes up for the outage.
-            let _reached = runtime::timeout(CATCH_UP_TIMEOUT, reached).await;
-        }
-        // At lower levels, the peers may run a release that reports no time.
-        if state.level() < FormatLevel::SERVICE {
-            return;
-        }
+        let has_timed_out = self.in_term.lock().has_timed_out;
         if self.clock.agreed_ms().is_some() {
             self.in_term.lock().has_timed_out = false;
         } else if !has_timed_out && self.group.role() == Role::Leader {
@@ -96,28 +76,21 @@ impl Stamps {
     /// The stamp for an entry that is made now. Unless this node leads, no entry of its term is its own.
     #[must_use]
     pub fn now(&self) -> Stamp {
-        let level = self.group.state().level();
         let agreed_ms = if planted::is("own_clock_counts_as_agreed") {
             Some(self.clock.own_ms())
         } else {
             self.clock.agreed_ms().filter(|_| !planted::is("age_by_wall_clock"))
         };
-        let time_ms = agreed_ms.unwrap_or_else(|| self.unagreed_ms(level));
-        let is_trusted = agreed_ms.is_some() && level >= FormatLevel::SERVICE;
         Stamp {
-            time: TimestampMs(time_ms),
-            tenure: (level >= FormatLevel::PRODUCERS).then(|| self.tenure(time_ms)),
-            trust: is_trusted.then_some(Trust { grant_ms: self.grant_ms }),
+            time: TimestampMs(agreed_ms.unwrap_or_else(|| self.clock.own_ms())),
+            tenure: Some(self.tenure()),
+            trust: agreed_ms.map(|_| Trust { grant_ms: self.grant_ms }),
         }
     }
 
-    /// The stamp of an empty entry that has to precede the one with `next`. See [`outage::opening`].
-    pub(super) fn opening(&self, next: Stamp) -> Option<Stamp> {
-        if self.group.state().level() >= FormatLevel::SERVICE || self.group.role() != Role::Leader {
-            return None;
-        }
-        let was_opened = std::mem::replace(&mut self.in_term.lock().is_opened, true);
-        if was_opened { None } else { outage::opening(&self.group, next) }
+    /// The stamp of the entry that raises `view` to the floor.
+    pub(super) fn of_raise(&self, view: &ReadView) -> Stamp {
+        ageless(view, self.tenure(), self.first_date())
     }
 
     /// The date that a record would get now. Whatever is scheduled up to it may be due.
@@ -127,23 +100,83 @@ impl Stamps {
         if planted::is("age_by_wall_clock") { stamp.time } else { view.clock_after(stamp) }
     }
 
-    fn unagreed_ms(&self, level: FormatLevel) -> u64 {
-        let own_ms = self.clock.own_ms();
-        if level > FormatLevel::FIRST {
-            return own_ms;
-        }
-        // This may become a new group's first date, which can be corrected only forward.
-        self.clock.opinions().values().map(|time| time.earliest_ms).fold(own_ms, u64::min)
+    /// Where the clock of an empty group starts. It can be corrected only forward.
+    fn first_date(&self) -> TimestampMs {
+        let earliest_ms = || {
+            let opinions = self.clock.opinions();
+            opinions.values().map(|time| time.earliest_ms).fold(self.clock.own_ms(), u64::min)
+        };
+        TimestampMs(self.clock.agreed_ms().unwrap_or_else(earliest_ms))
     }
 
-    fn tenure(&self, now_ms: u64) -> Tenure {
+    fn tenure(&self) -> Tenure {
         self.check_term();
-        let mut in_term = self.in_term.lock();
-        let led_ms = self.clock.boot().since(in_term.since).as_millis() as u64;
-        let tenure = Tenure { term: in_term.term, ms: led_ms };
-        if in_term.outage_ms.is_none() && outage::is_measured(&self.group, self.grant_ms) {
-            in_term.outage_ms = outage::measure(&self.group, tenure, now_ms, self.grant_ms);
+        let InTerm { term, since, .. } = *self.in_term.lock();
+        Tenure { term, ms: self.clock.boot().since(since).as_millis() as u64 }
+    }
+}
+
+/// A stamp that leaves the clock of a group below the floor as it is, in a form that its level accepts.
+///
+/// A step of such a clock counts as age, and could expire records. The first entry after the raise
+/// corrects the dates, and ages nothing.
+fn ageless(view: &ReadView, tenure: Tenure, first_date: TimestampMs) -> Stamp {
+    match view.clock() {
+        Some(clock) => Stamp { time: clock, tenure: Some(tenure), trust: None },
+        None if view.log_count() > 0 => Stamp { time: view.log_time(), ..Stamp::default() },
+        None => Stamp { time: first_date, ..Stamp::default() },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_state_machine::{
+        apply::ApplyItem,
+        command::Command,
+        entry::EntryBuilder,
+        level::FormatLevel,
+        store::{Store, StoreOptions},
+        types::{LogIndex, LogPoint},
+    };
+
+    use super::*;
+    use crate::{raft::replay::tests::create, write::levels::raise_to};
+
+    const STOPPED: TimestampMs = TimestampMs(1_790_000_000_000);
+    const STARTED: TimestampMs = TimestampMs(STOPPED.0 + 60 * 86_400_000);
+
+    fn apply(store: &Store, term: Term, stamp: Stamp, command: Command) {
+        let mut entry = EntryBuilder::for_stamp(stamp);
+        entry.push(&command);
+        let index = LogIndex(store.applied().map_or(0, |at| at.index.0 + 1));
+        let payload = Some(entry.finish(stamp.time));
+        let item = ApplyItem { at: LogPoint { term, index }, payload, membership: None };
+        let outcomes = store.apply(&[item]).unwrap();
+        assert!(outcomes.iter().flatten().all(|outcome| outcome.result.is_ok()), "{outcomes:?}");
+    }
+
+    #[test]
+    fn the_raise_moves_only_the_clock_of_an_empty_group() {
+        let old = |level| vec![create("a"), raise_to(level).into()];
+        let table = [
+            (Vec::new(), STARTED),
+            (vec![create("a")], STOPPED),
+            (old(FormatLevel::V0_7), STOPPED),
+            (old(FormatLevel::V0_8), STOPPED),
+            (old(FormatLevel::V0_9), STOPPED),
+        ];
+        for (commands, expected) in table {
+            let dir = tempfile::tempdir().unwrap();
+            let store = Store::open(&dir.path().join("state"), &StoreOptions::default()).unwrap();
+            for command in commands {
+                apply(&store, Term(1), Stamp { time: STOPPED, ..Stamp::default() }, command);
+            }
+            let before = store.view().unwrap();
+            let stamp = ageless(&before, Tenure { term: Term(2), ms: 5000 }, STARTED);
+            apply(&store, Term(2), stamp, raise_to(FormatLevel::FLOOR).into());
+            let after = store.view().unwrap();
+            assert_eq!(after.level(), FormatLevel::FLOOR);
+            assert_eq!(after.clock(), Some(expected), "level {}", before.level());
         }
-        Tenure { ms: led_ms + in_term.outage_ms.unwrap_or(0), ..tenure }
     }
 }

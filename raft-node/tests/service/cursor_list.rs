@@ -1,10 +1,8 @@
-//! `ListCursors`, and the SDK's substitute for nodes that lack it.
-
-use std::{sync::Arc, time::Duration};
+//! `ListCursors`.
 
 use futures::{StreamExt, stream};
 use quorate_client::{
-    Client, CursorMode, CursorQuery, Endpoint, Error, ErrorKind, GrpcTransport, Transport,
+    Client, CursorMode, CursorQuery, ErrorKind,
     topic::{Settings, Topic},
 };
 use quorate_local::until;
@@ -17,36 +15,8 @@ use super::{
     placement::{has_deleted, placed, roles},
 };
 
-/// The calls with which a release before 0.10.0 shows cursors.
-struct EarlierRelease(GrpcTransport);
-
-#[tonic::async_trait]
-impl Transport for EarlierRelease {
-    async fn list_logs(
-        &self,
-        to: &Endpoint,
-        request: wire::ListLogsRequest,
-        timeout: Duration,
-    ) -> Result<wire::ListLogsResponse, Error> {
-        self.0.list_logs(to, request, timeout).await
-    }
-
-    async fn describe_cursors(
-        &self,
-        to: &Endpoint,
-        request: wire::DescribeCursorsRequest,
-        timeout: Duration,
-    ) -> Result<wire::DescribeCursorsResponse, Error> {
-        self.0.describe_cursors(to, request, timeout).await
-    }
-}
-
-/// A client of this node, and one that has to do without `ListCursors`.
-fn both_clients(cluster: &Cluster, node: usize) -> [Client; 2] {
-    let builder = || Client::builder().endpoints([cluster.url(node)]);
-    let earlier = Arc::new(EarlierRelease(GrpcTransport::new(TIMEOUT)));
-    [builder(), builder().transport(earlier)]
-        .map(|builder| builder.build().unwrap().with_timeout(TIMEOUT))
+fn client_of(cluster: &Cluster, node: usize) -> Client {
+    Client::builder().endpoints([cluster.url(node)]).build().unwrap().with_timeout(TIMEOUT)
 }
 
 /// The cursors of all pages, each as `LOG=CURSOR`.
@@ -92,7 +62,7 @@ async fn every_filter_gives_the_same_cursors_at_any_page_size_and_on_any_node() 
         (any().topic("t").cursor_prefix("b"), "t=b t=bc t/2=b"),
         (any().cursor("b"), "t=b t-x=b t/2=b t/7=b"),
     ];
-    for client in [leader, outside].into_iter().flat_map(|node| both_clients(&cluster, node)) {
+    for client in [leader, outside].map(|node| client_of(&cluster, node)) {
         for (query, expected) in &cases {
             for page_size in [0, 1, 2] {
                 let query = query.clone().page_size(page_size);
@@ -112,8 +82,7 @@ async fn every_filter_gives_the_same_cursors_at_any_page_size_and_on_any_node() 
 async fn a_page_examines_a_bounded_number_of_logs_and_nothing_stops_at_a_number_of_logs() {
     let cluster = Cluster::start(1, "").await;
     let leader = cluster.leader().await;
-    let clients = both_clients(&cluster, leader);
-    let client = &clients[0];
+    let client = &client_of(&cluster, leader);
     let create = |number| async move {
         client.create_log(&format!("log-{number:05}"), true).await.unwrap();
     };
@@ -126,7 +95,7 @@ async fn a_page_examines_a_bounded_number_of_logs_and_nothing_stops_at_a_number_
     assert!(first.cursors.is_empty() && first.next_page.is_some());
     let expected: Vec<String> = (0..1100).map(|number| format!("z/1={number:04}")).collect();
     assert_eq!(listed(client, &CursorQuery::default()).await, expected);
-    assert_eq!(listed(&clients[1], &CursorQuery::default().topic("z")).await, expected);
+    assert_eq!(listed(client, &CursorQuery::default().topic("z")).await, expected);
 
     let shows_the_last_topic = async || {
         let page: Value = serde_json::from_str(&cluster.get(leader, "/overview").await.1).unwrap();

@@ -101,7 +101,7 @@ impl Scene {
         cluster.leader().await;
         let incarnation = sdk(&cluster).create_log(LOG, true).await.expect("a log").log.incarnation;
         for n in 0..3 {
-            cluster.wait_for(n, "has its level", |now| now.level >= FormatLevel::SERVICE.0).await;
+            cluster.wait_for(n, "has its level", |now| now.level >= FormatLevel::FLOOR.0).await;
         }
         Self { cluster, kind, incarnation, records: 0 }
     }

@@ -10,8 +10,7 @@ use std::{
 use quorate_local::until;
 use quorate_proto::{
     admin::v1::{
-        BatchDigestsRequest, RaiseLevelRequest, TriggerSnapshotRequest,
-        admin_service_client::AdminServiceClient,
+        BatchDigestsRequest, TriggerSnapshotRequest, admin_service_client::AdminServiceClient,
     },
     v1::{
         AppendPart, AppendRequest, CreateLogRequest, DeleteLogRequest, Effect, ErrorKind, Level,
@@ -305,24 +304,6 @@ async fn a_node_starts_on_a_full_disk() {
     append_until_taken(&cluster, "last").await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_upgrade_that_finishes_on_a_full_disk_waits_for_space() {
-    let cluster = Cluster::on_disk(1);
-    let Some(disk) = SmallDisk::at(&cluster.data_dir(0)) else { return };
-    let settings = SETTINGS.replace("reserve_mb = 32", "reserve_mb = 0");
-    let cluster = cluster.started(&format!("{settings}[upgrade]\nhold = true\n")).await;
-    create(&mut cluster.logs(cluster.leader().await), "a").await;
-    disk.fill();
-    let mut admin = cluster.admin(0);
-    runtime::spawn(async move { admin.raise_level(RaiseLevelRequest::default()).await });
-    cluster
-        .wait_for(0, "waits", |_| cluster.log(0).contains("the state is waiting for disk space"))
-        .await;
-    disk.free_space();
-    cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
-    append_until_taken(&cluster, "last").await;
-}
-
 /// Appends about a MiB.
 async fn append_megabyte(cluster: &Cluster, log: &str) -> Result<(), tonic::Status> {
     let (value, logs) = (quorate_local::noise(0, 128 << 10), cluster.logs(cluster.leader().await));
@@ -377,7 +358,7 @@ async fn with_long_logs(nodes: usize, small: usize) -> Option<(Cluster, Vec<Smal
     let disks = disks?;
     let cluster = cluster.started(&SETTINGS.replace("retain_mb = 16", "retain_mb = 512")).await;
     for n in 0..nodes {
-        cluster.wait_for(n, "can have tables", |group| group.level >= FormatLevel::TABLES.0).await;
+        cluster.wait_for(n, "has the highest level", |group| group.level == HIGHEST).await;
     }
     for log in ["a", "old"] {
         create(&mut cluster.logs(cluster.leader().await), log).await;

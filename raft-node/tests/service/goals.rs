@@ -2,14 +2,16 @@
 
 use quorate_local::until;
 use quorate_proto::admin::v1::{
-    ChangeMembersRequest, GetMemberGoalsRequest, SetMemberGoalsRequest, StatusRequest,
+    ChangeMembersRequest, GetMemberGoalsRequest, NewMember, SetMemberGoalsRequest, StatusRequest,
     member_goal::Kind,
 };
-use quorate_state_machine::level::FormatLevel;
 
-use crate::service::cluster::{Cluster, TIMEOUT};
+use crate::service::{
+    cluster::{Cluster, TIMEOUT},
+    rebuild::make_leader,
+};
 
-/// Waits until the cluster can record goals, and records that these nodes leave.
+/// Records that these nodes leave.
 async fn remove(cluster: &Cluster, nodes: &[u64]) {
     let record = async || {
         let request = SetMemberGoalsRequest { remove: nodes.to_vec(), ..Default::default() };
@@ -53,7 +55,6 @@ async fn a_removal_survives_a_crash_of_all_nodes() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_for_one_group_withdraws_the_goal_that_it_contradicts() {
     let mut cluster = Cluster::start(3, "groups = 2").await;
-    remove(&cluster, &[]).await;
     cluster.stop(2).await;
     // The new node is not started, so its goal stays open.
     let rebuilt = cluster.rebuild(2, &[]);
@@ -73,28 +74,31 @@ async fn a_call_for_one_group_withdraws_the_goal_that_it_contradicts() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_holds_every_group_back_until_it_has_left_group_0() {
-    let mut cluster = Cluster::prepared(3);
-    for n in 0..3 {
-        cluster.write_config(n, &format!("groups = 2\nupgrade.hold = {}", n == 2));
-        cluster.run(n);
+async fn repeating_a_removal_finishes_one_that_has_no_goal() {
+    let cluster = Cluster::start(3, "groups = 2").await;
+    for group in 0..2 {
+        make_leader(&cluster, group, 0, 1).await;
     }
-    have_voters(&cluster, &[1, 2, 3]).await;
-    cluster.leader().await;
-    cluster.kill(2);
-    let groups = async |n: usize| {
-        cluster.admin(n).status(StatusRequest {}).await.unwrap().into_inner().groups
-    };
+    // Old releases changed one group after the other, and recorded nothing.
+    remove_from_group(&cluster, 1, 3).await;
+    remove(&cluster, &[3]).await;
+    have_voters(&cluster, &[1, 2]).await;
+}
 
-    let leader = remove_from_group(&cluster, 1, 3).await;
-    let second = groups(leader).await.remove(1);
-    assert!(second.level < FormatLevel::HIGHEST.0, "{second:?}");
-    assert!(second.held_back_by.iter().any(|by| by.node_id == 3), "{second:?}");
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn repeating_an_addition_finishes_one_that_has_reached_only_group_0() {
+    let mut cluster = Cluster::start(3, "groups = 2").await;
+    cluster.stop(2).await;
+    let rebuilt = cluster.rebuild(2, &[]);
+    assert!(rebuilt.status.success(), "{rebuilt:?}");
+    have_voters(&cluster, &[1, 2]).await;
+    remove_from_group(&cluster, 1, 4).await;
 
-    remove_from_group(&cluster, 0, 3).await;
-    let raised = async || {
-        let levels: Vec<u32> = groups(0).await.iter().map(|group| group.level).collect();
-        if levels == [FormatLevel::HIGHEST.0; 2] { Ok(()) } else { Err(format!("{levels:?}")) }
-    };
-    until(TIMEOUT, raised).await.expect("the newest level");
+    cluster.run(2);
+    let (peer_address, client_address) = cluster.addresses(2);
+    let add = Some(NewMember { node_id: 4, peer_address, client_address, ..Default::default() });
+    let request = SetMemberGoalsRequest { add, ..Default::default() };
+    let ask = async |n: usize| cluster.admin(n).set_member_goals(request.clone()).await;
+    until(TIMEOUT, async || ask(0).await.or(ask(1).await)).await.expect("the goal is recorded");
+    have_voters(&cluster, &[1, 2, 4]).await;
 }

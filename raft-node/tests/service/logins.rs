@@ -47,7 +47,7 @@ fn with_login(issuer: &Issuer, name: &str) -> Principal {
 async fn start(issuer: &Issuer) -> (Cluster, usize) {
     let (cluster, leader) = closed(&settings(issuer)).await;
     let add = async || change(&cluster, leader, "root", vec![with_login(issuer, "pod")], &[]).await;
-    until(TIMEOUT, add).await.expect("the cluster reaches level 15");
+    until(TIMEOUT, add).await.expect("the login is added");
     (cluster, leader)
 }
 
@@ -203,7 +203,7 @@ async fn a_prefix_may_end_with_a_dash_in_every_group() {
     let (cluster, leader) = closed("groups = 2").await;
     let team = principal("team", &[("create", "team-*")]);
     let add = async || change(&cluster, leader, "root", vec![team.clone()], &[]).await;
-    until(TIMEOUT, add).await.expect("the cluster reaches level 15");
+    until(TIMEOUT, add).await.expect("the login is added");
     let create =
         |name: &str| by("team", CreateLogRequest { name: name.into(), ..Default::default() });
     refused(cluster.logs(leader).create_log(create("teams")).await, ErrorKind::NotAllowed);

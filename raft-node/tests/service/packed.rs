@@ -21,7 +21,7 @@ const LOG: &str = "a";
 const BOTH: &[Packing] = &[Packing::Zstd, Packing::Kafka];
 
 async fn await_level(cluster: &Cluster, leader: usize) {
-    let wanted = FormatLevel::SAFEGUARDS.0;
+    let wanted = FormatLevel::FLOOR.0;
     cluster.wait_for(leader, "can store packed batches", |group| group.level >= wanted).await;
 }
 

@@ -165,33 +165,6 @@ async fn a_node_without_the_group_redirects_writes_and_relays_only_what_the_call
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_move_ends_whichever_step_a_node_dies_at_and_no_generation_is_used_twice() {
-    let (mut cluster, client) = placed("").await;
-    for (generation, point) in (1..).zip(["move.created", "move.stopped", "move.cleared"]) {
-        let [_, from, to] = roles(&cluster).await;
-        let victim = if point == "move.created" { to } else { from };
-        cluster.stop(victim).await;
-        cluster.run_with(victim, &[(crash::VARIABLE, point)]);
-        change(&cluster, moving(from, to)).await;
-        client.append("a", [point]).await.unwrap();
-        assert_eq!(cluster.ended(victim).await.0, None, "it is killed at {point}");
-        cluster.run(victim);
-        assert_eq!(roles(&cluster).await[2], from);
-        has_deleted(&cluster, from).await;
-        assert_eq!(
-            replicas_on_disk(&cluster.data_dir(to)).unwrap().last().unwrap().generation,
-            generation
-        );
-    }
-    (0..4).for_each(|n| cluster.kill(n));
-    (0..4).for_each(|n| cluster.run(n));
-    assert_eq!(
-        client.describe_log("a", &Consistency::linearizable()).await.unwrap().0.next_offset,
-        4
-    );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_copy_delays_no_acknowledgement_serves_no_read_and_can_be_cancelled() {
     let (cluster, client) = placed("").await;
     for _ in 0..40 {
@@ -244,4 +217,35 @@ async fn a_node_that_stays_down_loses_its_replica_and_no_other_may_stop_until_th
     cluster.run(lost);
     cluster.run(leader);
     has_deleted(&cluster, roles(&cluster).await[2]).await;
+}
+
+mod long_running {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_move_ends_whichever_step_a_node_dies_at_and_no_generation_is_used_twice() {
+        let (mut cluster, client) = placed("").await;
+        for (generation, point) in (1..).zip(["move.created", "move.stopped", "move.cleared"]) {
+            let [_, from, to] = roles(&cluster).await;
+            let victim = if point == "move.created" { to } else { from };
+            cluster.stop(victim).await;
+            cluster.run_with(victim, &[(crash::VARIABLE, point)]);
+            change(&cluster, moving(from, to)).await;
+            client.append("a", [point]).await.unwrap();
+            assert_eq!(cluster.ended(victim).await.0, None, "it is killed at {point}");
+            cluster.run(victim);
+            assert_eq!(roles(&cluster).await[2], from);
+            has_deleted(&cluster, from).await;
+            assert_eq!(
+                replicas_on_disk(&cluster.data_dir(to)).unwrap().last().unwrap().generation,
+                generation
+            );
+        }
+        (0..4).for_each(|n| cluster.kill(n));
+        (0..4).for_each(|n| cluster.run(n));
+        assert_eq!(
+            client.describe_log("a", &Consistency::linearizable()).await.unwrap().0.next_offset,
+            4
+        );
+    }
 }

@@ -149,27 +149,14 @@ pub(super) async fn make_leader(cluster: &Cluster, group: u32, n: usize, id: u64
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilt_node_that_already_leads_group_0_still_joins_the_other_groups() {
-    joins_while_leading("groups = 2").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn at_a_lower_level_the_other_leaders_add_a_rebuilt_node_that_leads_group_0() {
-    joins_while_leading(LOWER_LEVEL).await;
-}
-
-/// Settings with which group 0 records no goals.
-const LOWER_LEVEL: &str = "groups = 2\nupgrade.hold = true";
-
-async fn joins_while_leading(settings: &str) {
-    let (mut cluster, proxies) = Cluster::start_with_client_proxies(3, settings).await;
+    let (mut cluster, proxies) = Cluster::start_with_client_proxies(3, "groups = 2").await;
     make_leader(&cluster, 0, 0, 1).await;
     make_leader(&cluster, 1, 1, 2).await;
     cluster.stop(2).await;
     let (code, text) = said(&cluster.rebuild(2, &[]));
     assert_eq!(code, Some(0), "{text}");
 
-    // Without goals, the leader of group 0 needs the client port of the leader of group 1,
-    // so the new node joins only group 0.
+    // The steps must not depend on the client port of the leader of group 1.
     proxies[1].cut().await;
     cluster.run(2);
     cluster.wait_for(2, "has a vote", |group| group.voters.contains(&4)).await;
@@ -192,18 +179,9 @@ async fn votes_in_both_groups(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_rebuilt_node_that_is_being_removed_is_not_added_again() {
-    stays_removed("groups = 2").await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn at_a_lower_level_a_rebuilt_node_that_is_being_removed_is_not_added_again() {
-    stays_removed(LOWER_LEVEL).await;
-}
-
-async fn stays_removed(settings: &str) {
-    /// Leaders look for nodes that are joining every half second.
+    /// Long enough for several rounds of the controller.
     const SEVERAL_CHECKS: Duration = Duration::from_secs(2);
-    let mut cluster = Cluster::start(3, settings).await;
+    let mut cluster = Cluster::start(3, "groups = 2").await;
     cluster.leader().await;
     cluster.stop(2).await;
     make_leader(&cluster, 0, 0, 1).await;

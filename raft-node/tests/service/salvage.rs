@@ -142,7 +142,7 @@ const SMALL: &str = "[log]\nsegment_mb = 16\nretain_mb = 16\n";
 async fn the_whole_log_is_served_and_its_uncommitted_end_is_named() {
     let mut cluster = Cluster::on_disk(3).started(SMALL).await;
     let leader = cluster.leader().await;
-    cluster.wait_for(leader, "shares segments", |group| group.level >= FormatLevel::SEALS.0).await;
+    cluster.wait_for(leader, "shares segments", |group| group.level >= FormatLevel::FLOOR.0).await;
     let mut logs = cluster.logs(leader);
     create(&mut logs, "orders").await;
     let large = |seed| quorate_local::noise(seed, 100_000);

@@ -13,8 +13,7 @@ use quorate_client::Client;
 use quorate_local::until;
 use quorate_proto::{
     admin::v1::{
-        DigestAtRequest, GroupStatus, MarkDigestRequest, RaiseLevelRequest, StatusRequest,
-        TriggerSnapshotRequest,
+        DigestAtRequest, GroupStatus, MarkDigestRequest, StatusRequest, TriggerSnapshotRequest,
     },
     v1::{CreateLogRequest, DeleteLogRequest, DescribeLogRequest, Level},
 };
@@ -23,7 +22,7 @@ use quorate_state_machine::level::FormatLevel;
 use super::{
     all, append,
     cluster::{Cluster, TIMEOUT},
-    create, read,
+    read,
 };
 
 const SETTINGS: &str = "groups = 2\n[log]\nsegment_mb = 16\nretain_mb = 16\n";
@@ -208,35 +207,6 @@ async fn digests_agree(cluster: &Cluster, group: u32) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn snapshots_carry_only_their_own_part_of_a_segment() {
-    // Together, the two logs get one and a half times the retention.
-    const COUNT: u64 = 48;
-    let (mut cluster, logs) = start(3).await;
-    let first = cluster.leader().await;
-    let (second, third) = ((first + 1) % 3, (first + 2) % 3);
-
-    cluster.kill(second);
-    leave_behind(&cluster, [first, third], &logs, 0..COUNT).await;
-    cluster.run(second);
-    serves(&cluster, second, &logs, COUNT).await;
-    has_sparse_segments(&cluster, second).await;
-
-    cluster.kill(third);
-    leave_behind(&cluster, [first, second], &logs, COUNT..2 * COUNT).await;
-    // The only source of a snapshot is a node that has received one.
-    cluster.kill(first);
-    cluster.run(third);
-    serves(&cluster, third, &logs, 2 * COUNT).await;
-    has_sparse_segments(&cluster, third).await;
-
-    cluster.run(first);
-    serves(&cluster, first, &logs, 2 * COUNT).await;
-    for group in 0..2 {
-        digests_agree(&cluster, group).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_can_be_requested_while_an_earlier_one_is_built() {
     let (cluster, logs) = start(1).await;
     let cluster = &cluster;
@@ -327,18 +297,35 @@ async fn a_stalled_read_keeps_only_what_it_needs() {
     assert!(values.into_iter().eq((0..COUNT).map(|offset| value(&logs[1], offset))));
 }
 
-/// Older builds must be able to install its snapshots.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_state_has_no_segments_while_its_level_is_held() {
-    let cluster = Cluster::on_disk(1).started("[upgrade]\nhold = true\n").await;
-    let logs = &mut cluster.logs(cluster.leader().await);
-    create(logs, "a").await;
-    append(logs, "a", &[&value("a", 0)]).await;
-    assert!(in_state(&cluster, 0, 0, ".seg").await.is_empty());
+mod long_running {
+    use super::*;
 
-    cluster.admin(0).raise_level(RaiseLevelRequest::default()).await.expect("a higher level");
-    cluster.wait_for(0, "has the highest level", |group| group.level == HIGHEST).await;
-    append(logs, "a", &[&value("a", 1)]).await;
-    assert_eq!(in_state(&cluster, 0, 0, ".seg").await.len(), 1);
-    serves(&cluster, 0, &["a".to_owned()], 2).await;
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn snapshots_carry_only_their_own_part_of_a_segment() {
+        // Together, the two logs get one and a half times the retention.
+        const COUNT: u64 = 48;
+        let (mut cluster, logs) = start(3).await;
+        let first = cluster.leader().await;
+        let (second, third) = ((first + 1) % 3, (first + 2) % 3);
+
+        cluster.kill(second);
+        leave_behind(&cluster, [first, third], &logs, 0..COUNT).await;
+        cluster.run(second);
+        serves(&cluster, second, &logs, COUNT).await;
+        has_sparse_segments(&cluster, second).await;
+
+        cluster.kill(third);
+        leave_behind(&cluster, [first, second], &logs, COUNT..2 * COUNT).await;
+        // The only source of a snapshot is a node that has received one.
+        cluster.kill(first);
+        cluster.run(third);
+        serves(&cluster, third, &logs, 2 * COUNT).await;
+        has_sparse_segments(&cluster, third).await;
+
+        cluster.run(first);
+        serves(&cluster, first, &logs, 2 * COUNT).await;
+        for group in 0..2 {
+            digests_agree(&cluster, group).await;
+        }
+    }
 }

@@ -150,37 +150,6 @@ async fn offsets_producers_epochs_and_positions_continue_in_the_new_group() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_split_ends_whichever_step_a_node_dies_at() {
-    let points: Vec<_> = crash::POINTS.iter().filter(|point| point.starts_with("split.")).collect();
-    let groups = points.len() as u32 + 1;
-    let mut cluster = Cluster::start(3, "").await;
-    let (client, names): (_, Vec<_>) =
-        (sdk(&cluster), (0..groups).map(|g| log_of(g, groups)).collect());
-    for name in &names {
-        client.create_log(name, false).await.unwrap();
-    }
-    for (new_group, point) in (1..).zip(&points) {
-        let victim = new_group as usize % 3;
-        cluster.kill(victim);
-        // Each start passes this point once for every group that was added before.
-        let count = if **point == "split.started" { new_group } else { 1 };
-        cluster.run_with(victim, &[(crash::VARIABLE, &format!("{point}:{count}"))]);
-        for name in &names {
-            client.append(name, [**point]).await.unwrap();
-        }
-        split(&cluster, 3, new_group).await;
-        assert_eq!(cluster.ended(victim).await.0, None, "it is killed at {point}");
-        cluster.run(victim);
-        for name in &names {
-            assert_eq!(values(&cluster, victim, name).await.len(), new_group as usize, "{point}");
-        }
-    }
-    for n in 0..3 {
-        stores(&cluster, n, &vec![1; groups as usize]).await;
-    }
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_missing_member_holds_a_split_back_but_no_append() {
     let mut cluster = Cluster::start(3, "").await;
     let (leader, log) = (cluster.leader().await, log_of(1, 2));
@@ -250,4 +219,44 @@ async fn salvage_after_a_crash_in_a_split() -> Result<(), quorate_client::Error>
         assert_eq!((opened.groups, opened.splits, records as usize), (2, 1, moved.len()));
     }
     Ok(())
+}
+
+mod long_running {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_split_ends_whichever_step_a_node_dies_at() {
+        let points: Vec<_> =
+            crash::POINTS.iter().filter(|point| point.starts_with("split.")).collect();
+        let groups = points.len() as u32 + 1;
+        let mut cluster = Cluster::start(3, "").await;
+        let (client, names): (_, Vec<_>) =
+            (sdk(&cluster), (0..groups).map(|g| log_of(g, groups)).collect());
+        for name in &names {
+            client.create_log(name, false).await.unwrap();
+        }
+        for (new_group, point) in (1..).zip(&points) {
+            let victim = new_group as usize % 3;
+            cluster.kill(victim);
+            // Each start passes this point once for every group that was added before.
+            let count = if **point == "split.started" { new_group } else { 1 };
+            cluster.run_with(victim, &[(crash::VARIABLE, &format!("{point}:{count}"))]);
+            for name in &names {
+                client.append(name, [**point]).await.unwrap();
+            }
+            split(&cluster, 3, new_group).await;
+            assert_eq!(cluster.ended(victim).await.0, None, "it is killed at {point}");
+            cluster.run(victim);
+            for name in &names {
+                assert_eq!(
+                    values(&cluster, victim, name).await.len(),
+                    new_group as usize,
+                    "{point}"
+                );
+            }
+        }
+        for n in 0..3 {
+            stores(&cluster, n, &vec![1; groups as usize]).await;
+        }
+    }
 }

@@ -39,7 +39,7 @@ async fn append(cluster: &Cluster, caller: &str, log: &str, bytes: usize) -> Res
 /// One node, on which `team` has created the [`DEPENDANTS`]. All have the same limits.
 async fn team(groups: u32, limits: &Principal) -> Cluster {
     let cluster = Cluster::start(1, &format!("groups = {groups}")).await;
-    cluster.wait_for(0, "raises its level", |status| status.level >= FormatLevel::SERVICE.0).await;
+    cluster.wait_for(0, "raises its level", |status| status.level >= FormatLevel::FLOOR.0).await;
     let first = vec![principal("root", &[("admin", "*")]), maker("team", limits)];
     let add = async || change(&cluster, 0, "root", first.clone(), &[]).await;
     until(TIMEOUT, add).await.expect("all groups reach the level");

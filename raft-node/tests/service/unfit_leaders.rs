@@ -188,28 +188,6 @@ async fn a_large_entry_on_a_slow_line_commits_and_moves_no_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_wait_for_a_slow_line_between_the_nodes_and_send_nothing_twice() {
-    let (cluster, network) = on_a_network().await;
-    let leader = with_a_log(&cluster).await;
-    let timeout = Duration::from_secs(6);
-    let client = super::splits::sdk(&cluster).with_timeout(timeout);
-    let producer = client.producer("a").delivery_timeout(Some(timeout)).open().await.unwrap();
-    network.lock().per_byte = Duration::from_micros(50);
-    let began = runtime::now();
-    let batch = quorate_client::Batch::of([incompressible(220_000)]).unwrap();
-    let (single, produced) = tokio::join!(client.append("a", [incompressible(220_000)]), async {
-        producer.append_batch(batch).await?.await
-    });
-    assert!(!single.unwrap().deduplicated && !produced.unwrap().deduplicated);
-    assert!(began.elapsed() > timeout);
-    network.lock().per_byte = Duration::ZERO;
-    assert_eq!(
-        read(&mut cluster.logs(leader), all("a", Level::Linearizable)).await.unwrap().0.len(),
-        2
-    );
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_round_trip_above_the_heartbeat_interval_only_slows_reads_and_elections() {
     let (mut cluster, network) = on_a_network().await;
     let leader = with_a_log(&cluster).await;
@@ -310,4 +288,31 @@ async fn an_unexplained_stall_that_all_nodes_share_moves_the_leader_only_once() 
     network.lock().loses_entries.clear();
     append(&mut cluster.logs(new), "a", &["after"]).await;
     assert_eq!(term(&cluster, new).await, leader.term);
+}
+
+mod long_running {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn clients_wait_for_a_slow_line_between_the_nodes_and_send_nothing_twice() {
+        let (cluster, network) = on_a_network().await;
+        let leader = with_a_log(&cluster).await;
+        let timeout = Duration::from_secs(6);
+        let client = crate::service::splits::sdk(&cluster).with_timeout(timeout);
+        let producer = client.producer("a").delivery_timeout(Some(timeout)).open().await.unwrap();
+        network.lock().per_byte = Duration::from_micros(50);
+        let began = runtime::now();
+        let batch = quorate_client::Batch::of([incompressible(220_000)]).unwrap();
+        let (single, produced) =
+            tokio::join!(client.append("a", [incompressible(220_000)]), async {
+                producer.append_batch(batch).await?.await
+            });
+        assert!(!single.unwrap().deduplicated && !produced.unwrap().deduplicated);
+        assert!(began.elapsed() > timeout);
+        network.lock().per_byte = Duration::ZERO;
+        assert_eq!(
+            read(&mut cluster.logs(leader), all("a", Level::Linearizable)).await.unwrap().0.len(),
+            2
+        );
+    }
 }

@@ -8,16 +8,15 @@ use quorate_proto::{
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
-    access::{Action, Principal, PrincipalName, PrincipalRow, Quotas, Token, Violation},
+    access::{Principal, PrincipalName, PrincipalRow, Quotas, Token, Violation},
     command::AccessChange,
-    level::FormatLevel,
     limits::{MAX_RULES, MAX_TOKENS},
     planted,
     types::{AccessRevision, GroupId, TimestampMs},
 };
 
 use super::{
-    super::{admin::Admin, context::Deadline, errors::ApiError, levels},
+    super::{admin::Admin, context::Deadline, errors::ApiError},
     Caller, Table, audit, labels, nodes, revocation,
     service::{ANSWER_WITHIN, rule},
 };
@@ -74,7 +73,7 @@ fn principal(wire: &wire::Principal) -> Result<(PrincipalName, Principal), ApiEr
 }
 
 /// Refuses a change that would give anybody more than the caller has. The change takes effect only on this `table`.
-/// Apply checks most of this again, from [`FormatLevel::SEALS`] on.
+/// Apply checks most of this again.
 fn check_giver(
     (table, configured): (&Table, &[PrincipalName]),
     caller: &Caller,
@@ -217,18 +216,13 @@ impl Admin {
         if group.role() != Role::Leader {
             return Err(ApiError::not_leader(group.leader(), Effect::None));
         }
+        context.await_writable(group.id, deadline).await?;
         let revocations = revocation::parse(&request.revoke_certificates)?;
         let certificates_revoked = !revocations.is_empty();
-        if certificates_revoked {
-            // Only group 0 stores revocations.
-            let what = "revoking a certificate";
-            levels::needs(context, GroupId(0), FormatLevel::SAFEGUARDS, what).await?;
-        }
-        levels::needs(context, GroupId(0), FormatLevel::ACCESS, "a change of principals").await?;
         let table = context.access.table(context)?;
         let set = request.set.iter().map(|wire| {
             let (name, mut new) = principal(wire)?;
-            // Programs of earlier releases don't know these fields, and must not take them away.
+            // A request that leaves these fields out must not take them away.
             let old = table.principals.get(&name);
             labels::attach(&mut new, &wire.logins, old)?;
             if wire.stored_bytes.is_none() {
@@ -241,44 +235,6 @@ impl Admin {
         });
         let remove = request.remove.iter().map(|name| Ok((PrincipalName::new(name)?, None)));
         let changes: Vec<_> = set.chain(remove).collect::<Result<_, ApiError>>()?;
-        let new = || changes.iter().filter_map(|(_, new)| new.as_ref());
-        let limits_storage = new().any(|new| new.quotas.stored_bytes.is_some());
-        let names = |action| new().any(|new| new.names(action));
-        let has_word_prefix = new().any(Principal::names_a_word_prefix);
-        let used = [
-            (limits_storage, FormatLevel::CURSORS, "a limit on stored bytes"),
-            (names(Action::Replicate), FormatLevel::MIRRORS, "the action replicate"),
-            (names(Action::Delegate), FormatLevel::KAFKA, "the action delegate"),
-            (names(Action::View), FormatLevel::SAFEGUARDS, "the action view"),
-            (new().any(|new| new.names_a_topic()), FormatLevel::SAFEGUARDS, "a rule about a topic"),
-            (has_word_prefix, FormatLevel::SERVICE, "a prefix that ends with '-' or '_'"),
-        ];
-        for (_, level, what) in used.into_iter().filter(|(used, ..)| *used) {
-            // All groups get the table, and none may find something in it that it does not know.
-            levels::needs(context, GroupId(0), level, what).await?;
-            // With placement, a group on other nodes gets the table once it has this level too.
-            for group in context.replicas.local_groups() {
-                if group.state().level() < level {
-                    return Err(ApiError::unsupported(format!(
-                        "group {} has format level {}, and {what} needs level {level}",
-                        group.id,
-                        group.state().level(),
-                    )));
-                }
-            }
-        }
-        // The other groups get the table without these, as long as they lack the level.
-        let has_sponsors = new().any(|new| new.sponsor.is_some());
-        let has_logins = new().any(|new| new.logins().next().is_some());
-        for (is_used, what) in [
-            (names(Action::Own), "the action own"),
-            (has_sponsors, "a sponsor"),
-            (has_logins, "a login"),
-        ] {
-            if is_used {
-                levels::needs(context, GroupId(0), FormatLevel::SERVICE, what).await?;
-            }
-        }
         if changes.is_empty() && !certificates_revoked && request.enforced.is_none() {
             return Err(ApiError::invalid("the request changes nothing"));
         }
@@ -298,12 +254,9 @@ impl Admin {
         }
         let configured = &context.access.settings.administrators;
         let now_ms = context.access.clock.wall_ms();
-        let rows = revocation::rows(&table, &changes, &revocations, group.state().level(), now_ms)?;
+        let rows = revocation::rows(&table, &changes, &revocations, now_ms)?;
         check_giver((&table, configured), &caller, &rows, enforced)?;
-        let changes = match group.state().level() >= FormatLevel::SERVICE {
-            true => with_sponsors(&table, &caller, &rows, changes)?,
-            false => changes,
-        };
+        let changes = with_sponsors(&table, &caller, &rows, changes)?;
         revocation::check_caller_remains(&table, &caller, &revocations)?;
         nodes::check(context, &self.peers.options().dialer, &table, &caller, &revocations).await?;
         let origin = request.origin.as_ref();

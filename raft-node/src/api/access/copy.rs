@@ -6,7 +6,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use quorate_state_machine::{
     access::{AccessMeta, Action, Logs, Principal, PrincipalName, PrincipalRow, Rule},
     command::{AccessChange, Command},
-    level::FormatLevel,
     store::ReadView,
     types::{AccessRevision, GroupId},
 };
@@ -37,7 +36,7 @@ pub async fn copy_to(context: Arc<Context>, group: Group, proposer: Proposer) {
         if id == GroupId(0) && !lacks_first_table(&context) {
             return;
         }
-        if group.role() == Role::Leader && group.state().level() >= FormatLevel::ACCESS {
+        if group.role() == Role::Leader {
             let change = match id {
                 GroupId(0) => first_table(&context),
                 _ => {
@@ -104,11 +103,14 @@ fn first_table(context: &Context) -> Option<AccessChange> {
 
 type Rows = BTreeMap<PrincipalName, Principal>;
 
-/// The table of `group`, with its rows as a group of this level gets them.
-fn read(group: &Group, level: FormatLevel) -> Option<(AccessMeta, Rows)> {
+/// The table of `group`, with its rows as the other groups get them.
+fn read(group: &Group) -> Option<(AccessMeta, Rows)> {
     let view: ReadView = group.view().ok()?;
     let (meta, principals) = view.principals().ok()?;
-    Some((meta, principals.into_iter().map(|(name, row)| (name, row.copy_for(level))).collect()))
+    Some((
+        meta,
+        principals.into_iter().map(|(name, row)| (name, row.copy_for_other_groups())).collect(),
+    ))
 }
 
 /// The `present` rows that need another sponsor. Nothing else changes, because an earlier leader may have copied a
@@ -120,23 +122,19 @@ fn other_sponsors(wanted: &Rows, present: Rows) -> impl Iterator<Item = Principa
     })
 }
 
-/// The next part of the sponsors that were left out of a group's table while its level was too low for them.
+/// The next part of the sponsors that a group's table lacks because it was copied below format level 15.
 /// `checked` is the last revision of which none was missing.
 fn missing_sponsors(
     first: &Group,
     group: &Group,
     checked: &mut AccessRevision,
 ) -> Option<AccessChange> {
-    let level = group.state().level();
     let revision = group.state().access_revision();
-    if level < FormatLevel::SERVICE
-        || revision == *checked
-        || revision != first.state().access_revision()
-    {
+    if revision == *checked || revision != first.state().access_revision() {
         return None;
     }
-    let (original, wanted) = read(first, level)?;
-    let (copy, present) = read(group, level)?;
+    let (original, wanted) = read(first)?;
+    let (copy, present) = read(group)?;
     if original.revision != copy.revision {
         return None;
     }
@@ -160,9 +158,8 @@ fn next_copy(first: &Group, group: &Group) -> Option<AccessChange> {
     if group.state().access_revision() >= first.state().access_revision() {
         return None;
     }
-    let level = group.state().level();
-    let (original, wanted) = read(first, level)?;
-    let (copy, present) = read(group, level)?;
+    let (original, wanted) = read(first)?;
+    let (copy, present) = read(group)?;
     if original.revision <= copy.revision {
         return None;
     }

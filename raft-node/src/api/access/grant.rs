@@ -21,7 +21,6 @@ use quorate_proto::admin::v1::{TransferLeaderRequest, admin_service_client::Admi
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Rule, Token},
     command::AccessChange,
-    level::FormatLevel,
     limits::MAX_TOKENS,
     types::{GroupId, TimestampMs},
 };
@@ -30,7 +29,7 @@ use sha2::{Digest, Sha256};
 use tonic::Request as Call;
 
 use super::{
-    super::{context::Deadline, errors::ApiError, levels},
+    super::{context::Deadline, errors::ApiError},
     Authorized, Context, Credentials, audit, revocation,
     table::Table,
 };
@@ -156,7 +155,6 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
     if request.is_fulfilled(&table) {
         return Ok(true);
     }
-    levels::needs(context, GroupId(0), FormatLevel::ACCESS, "a change of principals").await?;
     let group = context.replicas.first().group();
     if group.role() != Role::Leader {
         lead(context, dialer).await?;
@@ -174,7 +172,7 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
         enforced: table.enforced,
         node_secret: rand::random(),
         audit: Some(audit::record(by, None, &table, &changes, &[], table.enforced, now_ms)?),
-        changes: revocation::rows(&table, &changes, &[], group.state().level(), now_ms)?,
+        changes: revocation::rows(&table, &changes, &[], now_ms)?,
     };
     let command = Authorized { command: change.into(), answer: Some, line: None };
     context.execute(GroupId(0), command, Deadline::within(CHANGE)).await?;

@@ -13,7 +13,7 @@ pub(super) fn of(principal: &Principal) -> Vec<Login> {
     labels.filter_map(Login::from_label).collect()
 }
 
-/// Labels the tokens of `new` that are logins. Programs of earlier releases send no labels, and must not take them
+/// Labels the tokens of `new` that are logins. A request without labels must not take them
 /// away, so those of `old` count too.
 pub(super) fn attach(
     new: &mut Principal,

@@ -8,8 +8,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_proto::{reserved::NODES_PRINCIPAL, v1::ErrorKind};
 use quorate_state_machine::{
     access::{Principal, PrincipalName},
-    level::FormatLevel,
-    types::{AccessRevision, GroupId},
+    types::AccessRevision,
 };
 use quorate_tls::presented::CertificateId;
 
@@ -18,7 +17,7 @@ use super::{
     revocation::{Revocation, id_of},
     service::ANSWER_WITHIN,
 };
-use crate::{api::levels, connections::dial::Dialer, runtime};
+use crate::{connections::dial::Dialer, runtime};
 
 /// Time between checks of the table.
 const CHECK_EVERY: Duration = Duration::from_millis(200);
@@ -65,8 +64,6 @@ pub(super) async fn check(
         let why = format!("{name} is no administrator, so it can't revoke a node's certificate");
         return Err(ApiError::of(ErrorKind::NotAllowed, why));
     }
-    let what = "revoking a node's certificate";
-    levels::needs(context, GroupId(0), FormatLevel::SERVICE, what).await?;
     match member_that_presents(context, dialer, &ids).await {
         None => Ok(()),
         Some(node) => Err(ApiError::invalid(format!(

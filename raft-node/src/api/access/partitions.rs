@@ -46,9 +46,6 @@ impl Partitions {
         let (name, id) = context.locate(log)?;
         let Ok(replica) = context.replicas.get(id) else { return Ok(None) };
         let group = replica.group();
-        if group.state().level() < NamedLog::SINCE {
-            return Ok(None);
-        }
         let is_known = |log: &LogDescription| self.0.read().get(&name) == Some(&Version::of(log));
         let found = |log| Ok(Some(Found { group: id, log }));
         if group.recent().cached_log(&name).is_some_and(|cached| is_known(&cached.log)) {

@@ -6,7 +6,6 @@
 use quorate_proto::admin::v1 as wire;
 use quorate_state_machine::{
     access::{Principal, PrincipalName, PrincipalRow as Row, RevokedCertificate},
-    level::FormatLevel,
     limits::MAX_REVOKED_CERTIFICATES,
     types::TimestampMs,
 };
@@ -66,7 +65,7 @@ pub(super) fn check_caller_remains(
     Ok(())
 }
 
-/// The rows that these changes and revocations result in, in a group 0 with this format level.
+/// The rows that these changes and revocations result in.
 ///
 /// # Errors
 /// A principal would have too many revoked certificates.
@@ -74,7 +73,6 @@ pub(super) fn rows(
     table: &Table,
     changes: &[Row],
     revocations: &[Revocation],
-    level: FormatLevel,
     now_ms: u64,
 ) -> Result<Vec<Row>, ApiError> {
     let mut rows = changes.to_vec();
@@ -83,7 +81,7 @@ pub(super) fn rows(
             rows.push((principal.clone(), table.principals.get(principal).cloned()));
         }
     }
-    let issued = (level >= FormatLevel::SAFEGUARDS).then_some(TimestampMs(now_ms));
+    let issued = Some(TimestampMs(now_ms));
     for (name, new) in &mut rows {
         let old = table.principals.get(&*name);
         for token in new.iter_mut().flat_map(|new| &mut new.tokens) {
@@ -156,7 +154,7 @@ mod tests {
         revocations: &[Revocation],
         day: u64,
     ) -> Option<Principal> {
-        let rows = rows(table, changes, revocations, FormatLevel::SAFEGUARDS, day * DAY_MS);
+        let rows = rows(table, changes, revocations, day * DAY_MS);
         let (name, new) = rows.unwrap().pop().unwrap();
         table.principals.clear();
         table.principals.extend(new.clone().map(|new| (name, new)));
@@ -181,15 +179,14 @@ mod tests {
         let most: Vec<_> = (0..MAX_REVOKED_CERTIFICATES as u8).map(revocation).collect();
         change(table, &[], &most, 1);
         change(table, &[], &[revocation(0)], 1);
-        let refused = rows(table, &[], &[revocation(255)], FormatLevel::SAFEGUARDS, 0).unwrap_err();
+        let refused = rows(table, &[], &[revocation(255)], 0).unwrap_err();
         assert!(refused.0.message.contains("at most 64"), "{refused:?}");
     }
 
     #[test]
-    fn a_token_keeps_its_time_of_issue_which_earlier_levels_lack() {
+    fn a_token_keeps_its_time_of_issue() {
         let table = &mut Table::default();
         let first = [(name(), with_tokens(&[1]))];
-        assert_eq!(rows(table, &first, &[], FormatLevel::SPLITS, DAY_MS).unwrap(), first);
         change(table, &first, &[], 1);
         let tokens = change(table, &[(name(), with_tokens(&[1, 2]))], &[], 5).unwrap().tokens;
         let days: Vec<_> = tokens.iter().map(|token| token.issued.unwrap().0 / DAY_MS).collect();

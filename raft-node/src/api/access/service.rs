@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_proto::{admin::v1 as wire, v1::ErrorKind};
 use quorate_state_machine::{
-    access::{Action, Grant, Logs, NamedLog, Principal, PrincipalName, Rule, Token},
+    access::{Action, Grant, Logs, Principal, PrincipalName, Rule, Token},
     level::FormatLevel,
 };
 
@@ -181,8 +181,8 @@ impl Admin {
             principals,
             caller: caller.name().unwrap_or_default().to_owned(),
             administrators: configured.map(ToString::to_string).collect(),
-            allows_sponsors: self.first_level() >= FormatLevel::SERVICE,
-            allows_logins: self.first_level() >= FormatLevel::SERVICE,
+            allows_sponsors: true,
+            allows_logins: true,
             issuers: self.context.access.settings.issuers.iter().map(wire_issuer).collect(),
         })
     }
@@ -222,6 +222,8 @@ impl Admin {
         let voters = groups.map(|group| group.voter_count()).filter(|count| *count > 0).min();
         let jwt = caller.jwt.as_ref();
         let links = crate::api::sites::roles(&self.context, principal)?;
+        // No call is served below the floor.
+        let level = self.context.replicas.first().group().state().level();
         Ok(wire::WhoAmIResponse {
             expires_in_ms: jwt.map(|jwt| jwt.expires_in_ms(access.wall_ms())),
             login: jwt.map(|jwt| jwt.login().clone()),
@@ -235,6 +237,7 @@ impl Admin {
             name: name.map(ToString::to_string).unwrap_or_default(),
             administrator,
             cluster_id: self.context.cluster.to_vec().into(),
+            format_level: level.max(FormatLevel::FLOOR).0,
         })
     }
 
@@ -284,8 +287,7 @@ impl Admin {
     ) -> Result<bool, ApiError> {
         let context = &*self.context;
         let (_, group) = context.locate(&request.log)?;
-        let can_ask = caller.relayed.is_none() && self.first_level() >= NamedLog::SINCE;
-        if context.replicas.get(group).is_ok() || !can_ask {
+        if context.replicas.get(group).is_ok() || caller.relayed.is_some() {
             return context.access.partitions.is_covered(context, name, &request.log);
         }
         let ask = |channel, request| async move {
@@ -295,10 +297,5 @@ impl Admin {
         };
         let (_, others) = Errand::new(context, caller, deadline).gather(request, ask).await?;
         Ok(others.iter().all(|answer| answer.allowed))
-    }
-
-    /// The format level of group 0.
-    fn first_level(&self) -> FormatLevel {
-        self.context.replicas.first().group().state().level()
     }
 }

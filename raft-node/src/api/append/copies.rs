@@ -6,9 +6,6 @@
 //! which names the commit index. A member that has the seal on disk shows the records after any
 //! restart (`crate::raft::seals`). Only then is it asked what it has applied: an earlier answer may
 //! come from a process that has crashed since.
-//!
-//! Below format level 8 there are no seals. An entry that changes nothing follows when all members have just reported
-//! the records as applied, and takes their commit index to the disk. A member that crashes in between can miss it.
 
 use std::{collections::BTreeSet, sync::atomic::Ordering, time::Duration};
 
@@ -16,8 +13,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use quorate_proto::v1::{Ack, Effect, ErrorKind};
 use quorate_state_machine::{
-    command::{Command, RaiseLevel, Seal},
-    level::FormatLevel,
+    command::{Command, Seal},
     planted,
     types::{GroupId, LogIndex},
 };
@@ -77,7 +73,7 @@ struct Wait<'a> {
     ack: Ack,
     /// The index of the committed seal.
     seal: Option<LogIndex>,
-    /// Members that have reported the entry as applied: since all have the seal, once there is one.
+    /// Members that have reported the entry as applied, since all have the seal.
     applied: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -101,6 +97,7 @@ impl Wait<'_> {
         if self.replica.durable_applied_index.load(Ordering::Relaxed) >= self.index.0 {
             return Missing::Nothing;
         }
+        let Some(seal) = self.seal else { return Missing::Seal };
         // A replica that is being moved serves no read before it has applied its promotion, which follows this entry.
         let serving = group.members().nodes.into_iter().filter(|(_, member)| {
             member.voter || !member.placed.is_some_and(|placed| placed.as_voter)
@@ -109,13 +106,6 @@ impl Wait<'_> {
         let applied = self.applied.lock();
         let is_late = |node: &NodeId| *node != self.context.node_id && !applied.contains(node);
         let late: Vec<NodeId> = members.iter().copied().filter(is_late).collect();
-        let Some(seal) = self.seal else {
-            return if self.has_seals() || late.is_empty() {
-                Missing::Seal
-            } else {
-                Missing::Applies(late)
-            };
-        };
         let unsealed = lack(&members, seal);
         if !unsealed.is_empty() {
             return Missing::Copies(unsealed);
@@ -124,10 +114,6 @@ impl Wait<'_> {
         }
         self.replica.durable_applied_index.fetch_max(self.index.0, Ordering::Relaxed);
         Missing::Nothing
-    }
-
-    fn has_seals(&self) -> bool {
-        self.replica.group().state().level() >= FormatLevel::SEALS
     }
 
     /// Asks a member until it has applied the entry.
@@ -143,16 +129,9 @@ impl Wait<'_> {
 
     /// Commits a seal. `None`: the node is overloaded, or does not lead.
     async fn propose_seal(&self) -> Option<LogIndex> {
-        let seal = match self.has_seals() {
-            true => Command::Seal(Seal { upto: self.index }),
-            false => Command::RaiseLevel(RaiseLevel {
-                level: FormatLevel::FIRST,
-                version: String::new(),
-            }),
-        };
+        let seal = Command::Seal(Seal { upto: self.index });
         let permit = self.context.admission.admit(seal.encoded_len()).ok()?;
         let outcome = self.replica.proposer.submit(seal, permit).await.ok()?.ok()?;
-        self.applied.lock().clear();
         Some(outcome.at.index)
     }
 

@@ -11,7 +11,6 @@ use quorate_state_machine::{
     archive::{CURSOR_PREFIX, Patterns, Report},
     command::{HoldNewLogs, ReportArchive, SetArchiveReads},
     cursor::CursorName,
-    level::FormatLevel,
     limits::{MAX_GROUPS, MAX_PATTERNS},
     types::{Incarnation, TimestampMs},
 };
@@ -22,7 +21,7 @@ use crate::{
         context::{Context, Deadline},
         cursors::at_most,
         errors::ApiError,
-        levels, links, logs,
+        links, logs,
     },
     replicas::FIRST,
 };
@@ -40,11 +39,7 @@ pub(super) async fn report(
     let missing: BTreeSet<u32> = missing.copied().collect();
     let highest = missing.last().copied().unwrap_or(0);
     at_most("a number in `missing_groups`", highest.into(), (MAX_GROUPS - 1).into())?;
-    // A report must not fail during an upgrade. The archiver has its own warnings.
-    let level = context.replicas.first().group().state().level();
-    let has_long_form = level >= FormatLevel::SAFEGUARDS;
-    let has_full_form = level >= FormatLevel::SERVICE;
-    let scope = if has_long_form { scope(request.patterns)? } else { Patterns::default() };
+    let scope = scope(request.patterns)?;
     let report = request.report.map(|report| Report {
         location: report.location.into(),
         // By the cluster's clock, so that the archiver's own can't hide an alarm.
@@ -52,14 +47,13 @@ pub(super) async fn report(
         max_exposure_ms: report.max_exposure_ms,
         gaps: report.gaps,
         damaged: report.damaged,
-        partial_topics: if has_long_form { report.partial_topics } else { 0 },
-        unverified: has_long_form && report.unverified,
-        holds_nothing: has_long_form && report.holds_nothing,
+        partial_topics: report.partial_topics,
+        unverified: report.unverified,
+        holds_nothing: report.holds_nothing,
         scope: scope.clone(),
-        fingerprint: if has_full_form { report.fingerprint } else { 0 },
-        missing_groups: if has_full_form { Vec::from_iter(missing) } else { Vec::new() },
+        fingerprint: report.fingerprint,
+        missing_groups: Vec::from_iter(missing),
     });
-    levels::needs(context, FIRST, FormatLevel::COPIES, "an archive").await?;
     context.execute(FIRST, caller.asks(ReportArchive { name, report, scope }), deadline).await?;
     Ok(ReportArchiveResponse {})
 }
@@ -71,7 +65,6 @@ pub(super) async fn set_reads(
     deadline: Deadline,
 ) -> Result<SetArchiveReadsResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    levels::needs(context, group, FormatLevel::COPIES, "reading from an archive").await?;
     let (enabled, incarnation) = (request.enabled, request.incarnation.map(Incarnation));
     let command = SetArchiveReads { name, enabled, incarnation };
     let (_, log) = context.execute(group, caller.asks(command), deadline).await?;
@@ -95,7 +88,6 @@ pub(super) async fn hold_new_logs(
         max_bytes: request.max_bytes,
         archived_until: TimestampMs(request.archived_until_ms),
     };
-    levels::needs(context, group, FormatLevel::SAFEGUARDS, "holding new logs").await?;
     context.execute(group, caller.asks(command), deadline).await?;
     Ok(HoldNewLogsResponse {})
 }
@@ -137,7 +129,7 @@ fn checked(patterns: Vec<String>) -> Result<Patterns, ApiError> {
     })
 }
 
-/// All logs have one stored form, which is also that of older archivers.
+/// All logs have one stored form, which is also that of old reports.
 fn scope(patterns: Vec<String>) -> Result<Patterns, ApiError> {
     if patterns.iter().any(|text| text == "*") {
         Ok(Patterns::default())

@@ -142,7 +142,7 @@ impl Known {
     pub(super) fn add(&mut self, logs: Vec<KnownLog>) -> Result<(), ApiError> {
         for mut log in logs {
             let name = LogName::new(&std::mem::take(&mut log.name))?;
-            // A mirror of an earlier release has copies of these logs.
+            // A mirror that an earlier release has filled may have copies of these logs.
             if self.stays_here(name.as_str()) {
                 continue;
             }

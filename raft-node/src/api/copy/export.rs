@@ -12,7 +12,6 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     access::Logs,
-    level::FormatLevel,
     limits::MAX_PATTERNS,
     mirror::{LinkKey, Role},
     planted,
@@ -25,13 +24,13 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use super::{cut::Known, handover, past, probe};
+use super::{cut::Known, past, probe};
 use crate::{
     api::{
         access::Credentials,
         context::{Context, Deadline},
         errors::{self, ApiError},
-        levels, links, read, refill,
+        links, read, refill,
     },
     layout::covers,
     runtime,
@@ -181,9 +180,6 @@ impl Export {
                     })?;
                     while let Some(mut response) = runtime::in_place(|| cut.next_response(&read))? {
                         response.history = history;
-                        if !asked.without_batches {
-                            handover::check_caller(&open, &response)?;
-                        }
                         self.send(&open, response).await?;
                     }
                 }
@@ -240,14 +236,6 @@ impl Export {
     async fn open(&self, open: &Open, link: Option<&LinkKey>) -> Result<Opened, ApiError> {
         let (context, group) = (&*self.context, GroupId(open.group));
         let salvaged = context.salvaged.get();
-        if salvaged.is_none() {
-            // Earlier levels don't remember trims on request, which an archive must not undo.
-            levels::needs(context, group, FormatLevel::COPIES, "an archive").await?;
-            // The caller may store the pattern, so every node has to know its form.
-            if patterns(open)?.iter().any(|logs| matches!(logs, Logs::Topic(_))) {
-                levels::needs(context, group, FormatLevel::SAFEGUARDS, "a whole topic").await?;
-            }
-        }
         let view = self.view(group).await?;
         let term = view.applied().unwrap_or_default().term.0;
         match open.history {

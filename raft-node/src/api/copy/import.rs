@@ -5,7 +5,6 @@ use std::{collections::BTreeSet, sync::Arc};
 use futures::{StreamExt, stream::BoxStream};
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_packing::record_bytes;
 use quorate_proto::{
     copy::v1::{self as wire, CopyRequest, CopyResponse},
     v1::StoredBatch,
@@ -13,9 +12,7 @@ use quorate_proto::{
 use quorate_state_machine::{
     access::PrincipalName,
     command::{BeginCopy, Command, CopiedBatch, CopyLogs, FinishCopy, LogCopy},
-    level::FormatLevel,
-    limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES, MAX_SMALL_RECORD_BYTES, check_record},
-    lineage::Lineage,
+    limits::{MAX_COPY_BYTES, MAX_MULTI_BYTES, check_record},
     table::Rows,
     types::{GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
 };
@@ -30,7 +27,7 @@ use crate::{
         cursors::at_most,
         errors::ApiError,
         intake::{self, Intake, Sent},
-        levels, read, retention,
+        read, retention,
         submitted::Submitted,
         tables,
     },
@@ -86,15 +83,14 @@ async fn submit(import: &Import, request: CopyRequest) -> Result<Submitted<()>, 
     let plain_bytes = request.encoded_len() + saved;
     check_size(plain_bytes, MAX_COPY_BYTES)?;
     let reserved = intake::reserve(context, batches_in(&request).flat_map(|batch| &batch.packed))?;
-    let has_large_row = check_rows(&request)?;
+    check_rows(&request)?;
     if let Some(wire) = request.mirror {
         if !request.logs.is_empty() {
             return Err(ApiError::invalid("a request has `logs` or `mirror`, not both"));
         }
         let new_ties = ties::missing(context, &wire)?;
         let (group, command) = intake::run_codec(plain_bytes, || mirror::command(context, wire))?;
-        let needs = Needs { level: command.level(), has_large_row };
-        let submitted = propose(context, group, caller.asks(command), needs, reserved).await?;
+        let submitted = propose(context, group, caller.asks(command), reserved).await?;
         // They follow the command that may create their logs. Each update of a log repeats its ties,
         // so nothing waits for them.
         for command in new_ties {
@@ -105,41 +101,24 @@ async fn submit(import: &Import, request: CopyRequest) -> Result<Submitted<()>, 
         return Ok(submitted);
     }
     let group = one_group(context, request.logs.iter().map(|log| log.name.as_str()))?;
-    let mut logs = intake::run_codec(plain_bytes, || {
+    let logs = intake::run_codec(plain_bytes, || {
         log_copies(Intake { context, group }, request.logs, &mut packable.lock())
     })?;
-    if !past::keeps_lineages(context, group).await? {
-        for log in &mut logs {
-            log.begin.iter_mut().for_each(|begin| begin.trimmed_on_request = None);
-            log.finish.iter_mut().for_each(|finish| finish.lineage = Lineage::default());
-        }
-    }
     let command = CopyLogs { logs };
-    let needs = Needs { level: command.level(), has_large_row };
-    propose(context, group, caller.asks(command), needs, reserved).await
+    propose(context, group, caller.asks(command), reserved).await
 }
 
-/// What a request needs of its group's format level.
-struct Needs {
-    level: FormatLevel,
-    /// This is no part of the command's level, because earlier releases apply rows of any size.
-    has_large_row: bool,
-}
-
-/// Holds the rows to the limits of a record, and returns whether one of them is large.
-fn check_rows(request: &CopyRequest) -> Result<bool, ApiError> {
+/// Holds the rows to the limits of a record.
+fn check_rows(request: &CopyRequest) -> Result<(), ApiError> {
     let mirrored = request.mirror.iter().flat_map(|mirror| &mirror.logs).flat_map(|log| &log.rows);
     let pages = request.logs.iter().flat_map(|log| &log.rows).chain(mirrored);
-    let mut has_large_row = false;
     for record in pages.flat_map(|page| &page.rows).flat_map(|row| &row.record) {
         let key_bytes = record.key.as_ref().map_or(0, |key| key.len());
         let header_bytes = record.headers.iter().map(|it| it.key.len() + it.value.len()).sum();
         let headers = record.headers.len();
         check_record(record.value.len(), key_bytes, headers, header_bytes)?;
-        let bytes = record_bytes(record.value.len() + key_bytes + header_bytes, headers);
-        has_large_row |= bytes > MAX_SMALL_RECORD_BYTES;
     }
-    Ok(has_large_row)
+    Ok(())
 }
 
 fn batches_in(request: &CopyRequest) -> impl Iterator<Item = &StoredBatch> {
@@ -153,28 +132,12 @@ async fn propose<A>(
     context: &Context,
     group: GroupId,
     command: Authorized<A>,
-    Needs { level, has_large_row }: Needs,
     reserved: Option<Permit>,
 ) -> Result<Submitted<()>, ApiError> {
     // Tiny batches take more space in an entry than on the wire.
     let entry_bytes = Command::encoded_len(&command.command);
     check_size(entry_bytes, MAX_MULTI_BYTES)?;
-    let what = match level {
-        FormatLevel::COPIES => "a restore",
-        FormatLevel::MIRRORS => "a mirror",
-        FormatLevel::TABLES => "a copy of a table",
-        FormatLevel::SAFEGUARDS => "a copy of a table with a time to live or a cleanup policy",
-        FormatLevel::SERVICE => {
-            "a copy of a record of more than 1 MiB, of a schedule, or of a cursor with more than 512 \
-             separate waiting retries"
-        }
-        _ => "a copy of a log that Kafka clients use",
-    };
-    if has_large_row {
-        levels::needs_for_large_record(context, group).await?;
-    }
-    levels::needs(context, group, level, what).await?;
-    levels::needs_for_bytes(context, group, entry_bytes).await?;
+    context.await_writable(group, Deadline::default_for_streams()).await?;
     drop(reserved);
     Ok(context.submit(group, command)?.without_answer())
 }
@@ -267,7 +230,7 @@ pub(super) fn batches(
 }
 
 fn batch(intake: Intake<'_>, wire: StoredBatch, may_pack: bool) -> Result<CopiedBatch, ApiError> {
-    let (batch, _) = intake.check(Sent::copied(&wire)?, || may_pack)?;
+    let batch = intake.check(Sent::copied(&wire)?, || may_pack)?;
     if batch.count != wire.count {
         return Err(ApiError::invalid(format!(
             "the batch at offset {} has {} records, not {} as stated",

@@ -5,7 +5,6 @@ use quorate_state_machine::{
     access::PrincipalName,
     command::{LogUpdate, MirrorLogs, SourceLog},
     cursor::CursorName,
-    level::FormatLevel,
     limits::{MAX_LANES, MAX_MIRRORED_LOGS},
     mirror::{Handover, KeptRows, Reshape},
     types::{GroupId, Incarnation, LogName, Offset, TimestampMs, WriterEpoch},
@@ -29,39 +28,30 @@ pub(super) fn command(
     at_most("the number of logs", wire.logs.len() as u64, MAX_MIRRORED_LOGS as u64)?;
     at_most("the lane", wire.lane.into(), (MAX_LANES - 1).into())?;
     let group = one_group(context, wire.logs.iter().map(|log| log.name.as_str()))?;
-    let level = context.replicas.get(group)?.group().state().level();
     let command = MirrorLogs {
         link: links::name(&wire.link)?,
         run: wire.run,
         lane: wire.lane,
         sequence: wire.sequence,
         epoch_floor: WriterEpoch(wire.epoch_floor),
-        history: wire
-            .history
-            .filter(|_| level >= FormatLevel::SAFEGUARDS)
-            .map(past::point_from_wire),
+        history: wire.history.map(past::point_from_wire),
         logs: wire
             .logs
             .into_iter()
-            .map(|log| update(Intake { context, group }, log, &wire.link, level))
+            .map(|log| update(Intake { context, group }, log, &wire.link))
             .collect::<Result<_, _>>()?,
     };
     Ok((group, command))
 }
 
-fn update(
-    intake: Intake<'_>,
-    wire: wire::LogUpdate,
-    link: &str,
-    level: FormatLevel,
-) -> Result<LogUpdate, ApiError> {
-    let handover = handover::of(&wire, level)?;
+fn update(intake: Intake<'_>, wire: wire::LogUpdate, link: &str) -> Result<LogUpdate, ApiError> {
+    let handover = handover::of(&wire)?;
     let deleted = wire.deleted_cursors.iter().map(|name| CursorName::in_copy(name));
     let info = wire.state.as_ref().and_then(|state| state.info.as_ref());
     let may_pack = info.is_some_and(|info| info.table.is_none());
     Ok(LogUpdate {
         name: LogName::new(&wire.name)?,
-        source: wire.state.map(|state| source(state, handover, link, level)).transpose()?,
+        source: wire.state.map(|state| source(state, handover, link)).transpose()?,
         continues: wire.continues.map(Incarnation),
         rows: rows(wire.rows)?,
         batches: batches(intake, wire.batches, may_pack)?,
@@ -91,19 +81,12 @@ fn reshape(
     })
 }
 
-fn source(
-    state: wire::LogState,
-    handover: Handover,
-    link: &str,
-    level: FormatLevel,
-) -> Result<SourceLog, ApiError> {
-    let aging = handover::aging(&state, level)?;
+fn source(state: wire::LogState, handover: Handover, link: &str) -> Result<SourceLog, ApiError> {
+    let aging = handover::aging(&state)?;
     let info = state.info.ok_or_else(|| ApiError::invalid("a log's state has no `info`"))?;
     let limits = info.table.map(|table| table.limits.unwrap_or_default());
     let is_empty = info.start_offset == info.next_offset;
     let owner = Some(state.owner.as_str()).filter(|owner| !owner.is_empty());
-    let keeps_lineage = level >= FormatLevel::SAFEGUARDS;
-    let ancestors = if keeps_lineage { &info.lineage[..] } else { &[] };
     Ok(SourceLog {
         incarnation: Incarnation(info.incarnation),
         start: Offset(info.start_offset),
@@ -113,9 +96,9 @@ fn source(
         writer_epoch: info.writer_epoch.map(WriterEpoch),
         handover,
         aging,
-        lineage: past::lineage_from_wire(ancestors)?,
+        lineage: past::lineage_from_wire(&info.lineage)?,
         // A source that was sealed for a switch is a copy through this same link.
-        relayed: keeps_lineage && !["", link].contains(&info.mirror.as_str()),
+        relayed: !["", link].contains(&info.mirror.as_str()),
         next_claim: state.next_claim,
         read_level: read::read_level(info.read_level)?,
         retention: retention::from_wire(info.retention)?,

@@ -9,7 +9,6 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     history::HistoryPoint,
-    level::FormatLevel,
     lineage::{self, Ancestor, Lineage},
     outcome::LogDescription,
     read::{LogRange, StoredBatch},
@@ -19,7 +18,7 @@ use quorate_state_machine::{
 };
 
 use super::rest::ReadBatches;
-use crate::api::{context::Context, errors::ApiError, levels, logs};
+use crate::api::{errors::ApiError, logs};
 
 const _: () = assert!(lineage::MAX_ANCESTORS == quorate_proto::lineage::MAX_ANCESTORS);
 
@@ -30,12 +29,6 @@ pub(super) fn lineage_from_wire(ancestors: &[v1::Ancestor]) -> Result<Lineage, A
         fork_number: ancestor.fork_number,
     });
     Lineage::new(ancestors.collect()).map_err(|why| ApiError::invalid(why.to_string()))
-}
-
-/// Whether a restored log gets a lineage. A new cluster reaches that level in its first moments.
-pub(super) async fn keeps_lineages(context: &Context, group: GroupId) -> Result<bool, ApiError> {
-    levels::needs(context, group, FormatLevel::COPIES, "a restore").await?;
-    Ok(context.replicas.get(group)?.group().state().level() >= FormatLevel::SAFEGUARDS)
 }
 
 pub(in crate::api) fn point_to_wire(group: u32, point: HistoryPoint) -> wire::HistoryPoint {

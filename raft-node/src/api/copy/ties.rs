@@ -4,7 +4,6 @@ use quorate_proto::copy::v1 as wire;
 use quorate_state_machine::{
     command::MirrorTies,
     cursor::CursorName,
-    level::FormatLevel,
     limits::MAX_TIES_PER_LOG,
     split::ties::Tie,
     types::{LogName, TimestampMs},
@@ -50,7 +49,7 @@ pub(super) fn missing(
             let stored = view.stored_ties(&copy)?;
             ties.retain(|tie| !stored.contains(tie));
         }
-        if !ties.is_empty() && view.level() >= FormatLevel::SAFEGUARDS {
+        if !ties.is_empty() {
             commands.push(MirrorTies { log, ties });
         }
     }

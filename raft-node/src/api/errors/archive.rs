@@ -1,7 +1,4 @@
 //! Failures of reads from the archive. None of them is `TRIMMED`, because readers may skip what is trimmed.
-//!
-//! Their wording has to stay: clients of release 0.8.0 recognise them by the words " the archive, ", and by " archive."
-//! if the node's settings are the cause.
 
 use std::{fmt::Display, time::Duration};
 

@@ -64,7 +64,7 @@ impl Rules {
         }
     }
 
-    pub(super) fn has_run(&self, node: NodeId, group: &Group) -> bool {
+    fn has_run(&self, node: NodeId, group: &Group) -> bool {
         node == group.node_id() || self.book.known(node).is_some()
     }
 }
@@ -321,10 +321,10 @@ impl Joining {
 }
 
 /// What this node, the leader of group 0, has seen of the members.
-pub(super) struct Seen<'a> {
-    pub joining: &'a Joining,
-    pub group: &'a Group,
-    pub members: &'a Members,
+struct Seen<'a> {
+    joining: &'a Joining,
+    group: &'a Group,
+    members: &'a Members,
 }
 
 impl Witness for Seen<'_> {

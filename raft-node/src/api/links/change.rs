@@ -8,7 +8,6 @@ use quorate_proto::{
 use quorate_state_machine::{
     access::Action,
     command::{ChangeLink, LinkChange},
-    level::FormatLevel,
     mirror::{LinkLimits, Moment, Notice, Role},
     types::{GroupId, LogIndex, LogName, Offset, TimestampMs, WriterEpoch},
 };
@@ -19,7 +18,6 @@ use crate::api::{
     context::{Context, Deadline},
     copy::past,
     errors::ApiError,
-    levels,
 };
 
 fn peer(context: &Context, id: &[u8]) -> Result<[u8; 16], ApiError> {
@@ -100,24 +98,11 @@ pub(in crate::api) async fn change(
     let id = group(context, request.group)?;
     let key = key(request.link.as_ref())?;
     let change = link_change(context, id, request.change)?;
-    levels::needs(context, id, FormatLevel::MIRRORS, "a mirror").await?;
     let replica = context.replicas.get(id)?;
     check_splits(context, &replica.group().view()?, request.link.as_ref())?;
     let name = key.name.clone();
     let by = caller.name().map(ToString::to_string);
     let command = ChangeLink { key, change };
-    if command.concerns_topics() {
-        levels::needs(
-            context,
-            id,
-            FormatLevel::SAFEGUARDS,
-            "a whole topic, or this change of a link,",
-        )
-        .await?;
-    }
-    if matches!(change, LinkChange::Suspend { .. }) {
-        levels::needs(context, id, FormatLevel::SERVICE, "a suspended bound on loss").await?;
-    }
     let (outcome, (link, ..)) = context.execute(id, caller.asks(command), deadline).await?;
     if !matches!(change, LinkChange::Confirm { .. }) {
         tracing::info!(link = name.as_str(), group = id.0, by, ?change, "a link was changed");
@@ -129,7 +114,7 @@ pub(in crate::api) async fn change(
         return Err(error);
     }
     let started = link.as_deref().filter(|_| change == LinkChange::StartRun);
-    let follows_forks = started.is_some() && view.level() >= FormatLevel::SAFEGUARDS;
+    let follows_forks = started.is_some();
     let points = started.map(|link| view.source_history(link)).transpose()?.unwrap_or_default();
     let history =
         points.into_iter().map(|(lane, point)| past::point_to_wire(lane, point)).collect();

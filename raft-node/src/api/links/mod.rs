@@ -79,9 +79,7 @@ pub(super) fn check_splits(
         Some(Role::Copy) => format!("the read-only site (cluster {cluster})"),
         None => format!("cluster {cluster}"),
     };
-    let why = format!(
-        "a group of {site} was split, so the operation has to start over (with release 0.8.0 or later)"
-    );
+    let why = format!("a group of {site} was split, so the operation has to start over");
     Err(ApiError::of(ErrorKind::Conflict, why))
 }
 

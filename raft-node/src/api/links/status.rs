@@ -5,7 +5,6 @@ use quorate_proto::{
     patterns,
 };
 use quorate_state_machine::{
-    level::FormatLevel,
     mirror::{Link, Notice, Role},
     store::ReadView,
     types::{GroupId, LogName, TimestampMs},
@@ -89,14 +88,13 @@ pub(super) fn status(
         runner,
         contact: context.contacts.of(group, view, link)?,
         notice: notice.into(),
-        keeps_ages: view.level() >= FormatLevel::SERVICE,
+        keeps_ages: true,
         diverged: view.has_diverged(link)?,
         awaits_copy: view.awaited_copy(&link.key)?.is_some_and(|due| due <= wall),
         skipped_ago_ms: view.last_skip(&link.key)?.map(|moment| view.age_at(moment, wall)),
         partial_topics: partial_topics(group, view, link)?,
         refused_patterns: Vec::new(),
-        suspended_max_loss_ms: (view.level() >= FormatLevel::SERVICE)
-            .then_some(view.suspended_max_loss_ms(&link.key)?),
+        suspended_max_loss_ms: Some(view.suspended_max_loss_ms(&link.key)?),
         replaced_cursors: replaced_cursors(view, link, wall)?,
     })
 }

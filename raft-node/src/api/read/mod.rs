@@ -46,11 +46,9 @@ use quorate_state_machine::{
 };
 use tonic::Status;
 
-#[cfg(feature = "archive")]
-pub use self::archive::StoredArchive;
 pub(super) use self::pieces::in_pieces;
 pub use self::{
-    archive::{Archive, ArchiveReads, Batches},
+    archive::{Archive, ArchiveReads, Batches, StoredArchive},
     partitions::PartitionCounts,
     verbatim::Verbatim,
 };
@@ -168,7 +166,7 @@ pub(super) async fn view(
     consistency: Option<Consistency>,
     deadline: Deadline,
 ) -> Result<ConsistentView, ApiError> {
-    let replica = context.replicas.get(group)?;
+    let replica = context.serving(group, deadline).await?;
     let requested = consistency::requested(context, &replica, None, consistency)?;
     let grant = grant(context, &replica, &requested, deadline).await?;
     Ok(replica.reader.view(&requested, grant)?)
@@ -201,7 +199,7 @@ pub(super) async fn find<T>(
     quick: impl Fn(&Provenance, &LogDescription) -> Option<T>,
 ) -> Result<Found<T>, ApiError> {
     let LogQuery { group, name, consistency, incarnation } = log;
-    let replica = context.replicas.get(group)?;
+    let replica = context.serving(group, deadline).await?;
     let reader = &replica.reader;
     let bookmark = consistency.as_ref().and_then(|consistency| consistency.bookmark);
     let mut requested = consistency::requested(context, &replica, Some(&name), consistency)?;

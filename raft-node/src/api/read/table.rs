@@ -227,7 +227,7 @@ impl Progress {
         state: &ReadView,
         log: &LogDescription,
     ) -> Result<Option<ScanTableResponse>, ApiError> {
-        // The deletions of lower format levels count in a page, so a small limit must not make all pages tiny.
+        // Deletions that old releases have stored count in a page, so a small limit must not make all pages tiny.
         let bytes = self.bytes_left.clamp(16 * 1024, MESSAGE_BYTES as u64) as usize;
         let most = (usize::try_from(self.rows_left).unwrap_or(usize::MAX), bytes);
         let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {

@@ -1,7 +1,7 @@
 //! Gathers what the groups answer to a request about all of them, and notes which are unavailable.
 //!
 //! Only the node that the caller has asked leaves groups out. Relayed calls succeed or fail as a
-//! whole, so their replicas may run an earlier release.
+//! whole.
 
 use std::collections::{BTreeMap, BTreeSet};
 

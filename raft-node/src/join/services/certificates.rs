@@ -84,8 +84,7 @@ impl Requests {
             let certificate = issued.iter().find(|issued| issued.principal == principal.name());
             let certificate = certificate.ok_or_else(|| {
                 Failed::wrong(
-                    "the node that made the join token issues no certificates for services: upgrade \
-                     it to version 0.10.0",
+                    "the node that made the join token has not issued a certificate for each service",
                 )
             })?;
             // In this order, the certificate is still due after an interruption between the two.

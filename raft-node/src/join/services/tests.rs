@@ -208,7 +208,7 @@ fn a_certificate_is_issued_once_and_renewed_before_its_alarm() {
     let is_due = |days: u64| certificates::due(&folder, &kafka, now_ms + days * DAY_MS) == kafka;
     assert!(is_due(0));
     let requests = Requests::new(&kafka).unwrap();
-    assert!(requests.store(&folder, &[]).unwrap_err().message.contains("upgrade"));
+    assert!(requests.store(&folder, &[]).unwrap_err().message.contains("not issued"));
     requests.store(&folder, &requests.sign(&authority, cluster, "10.0.0.1").unwrap()).unwrap();
     assert_eq!([0, 330, 365 - 22, 400].map(is_due), [false, false, true, true]);
     fs::remove_file(folder.path("client-kafka.key")).unwrap();

@@ -36,7 +36,6 @@ use self::{
 };
 use super::other_nodes::{Node, Nodes, signed};
 use crate::{
-    advice,
     alarms::archives::{self, Archive},
     api::context::Context,
     connections::dial::Dialer,
@@ -56,7 +55,6 @@ struct Answer {
     id: NodeId,
     client: String,
     status: Option<StatusResponse>,
-    /// Releases before 0.5.0 have none.
     recent: Option<RecentResponse>,
 }
 
@@ -164,8 +162,7 @@ fn alarms(answers: &[Answer]) -> Vec<ShownAlarm> {
         node: Some(alarm.node_id).filter(|id| *id != 0),
         group: alarm.group,
         text: alarm.text,
-        // Nodes of release 0.8.0 report commands without their cluster.
-        action: advice::qualify(alarm.action),
+        action: alarm.action,
     });
     shown.collect()
 }

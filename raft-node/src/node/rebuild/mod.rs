@@ -45,7 +45,6 @@ use crate::{
         remembered,
     },
     observe::exit::ExitCode,
-    peer::rows::VERIFYING,
     runtime,
 };
 
@@ -221,8 +220,7 @@ async fn search(
         }
         let reasons = reasons.iter().map(|(why, from)| format!("{}: {why}", from.join(", ")));
         let why = reasons.collect::<Vec<_>>().join("; ");
-        // Nodes of 0.9.0 say it only in the message.
-        if is_verifying || why.contains(VERIFYING) {
+        if is_verifying {
             began = runtime::now();
         }
         if began.elapsed() >= TIMEOUT || others.is_empty() {

@@ -52,7 +52,7 @@ impl WithoutFirst<'_> {
         signals: &mut Signals,
     ) -> Result<Option<Started>, Fatal> {
         let parts = &self.base.parts;
-        // Leaders of every release hand nothing to a drained node.
+        // Leaders hand nothing to a drained node.
         parts.host.builds().set_drained(true);
         let repairing = parts.begin_repair(damaged);
         let checks = restores::watch_without_map(parts.peer_client.clone(), self.base.book.clone());

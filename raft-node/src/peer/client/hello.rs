@@ -58,7 +58,7 @@ impl PeerClient {
             fresh: self.host.fresh(),
             peer_address: self.host.peer_address(),
             client_address: self.host.client_address(),
-            build: self.host.builds().frame(),
+            build: Some(self.host.builds().frame()),
             ..pb::HelloRequest::default()
         }
     }

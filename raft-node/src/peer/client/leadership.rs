@@ -27,14 +27,14 @@ fn locate(group: &Group, node_id: NodeId) -> Result<(PeerAddress, ReplicaId), Tr
 }
 
 impl PeerClient {
-    /// Sends `request` to `node`, a member of `group`. `None`: its release has no such call.
+    /// Sends `request` to `node`, a member of `group`.
     pub(crate) async fn leadership(
         &self,
         group: &Group,
         node: NodeId,
         request: pb::leadership_call::Request,
         timeout: Duration,
-    ) -> Result<Option<pb::LeadershipReply>, CallError> {
+    ) -> Result<pb::LeadershipReply, CallError> {
         let (to, _) = locate(group, node)?;
         let call =
             pb::LeadershipCall { request: Some(request), timeout_ms: timeout.as_millis() as u64 };
@@ -45,16 +45,14 @@ impl PeerClient {
             Err(CallError::Remote { kind: Kind::HelloFirst, .. }) => send().await,
             answer => answer,
         };
-        match answer {
-            Ok(Reply::Leadership(reply)) => Ok(Some(reply)),
-            Ok(_) => Err(self.malformed(&to, WireError::Missing("LeadershipReply"))),
-            Err(CallError::Remote { kind: Kind::Unsupported, .. }) => Ok(None),
-            Err(error) => Err(error),
+        match answer? {
+            Reply::Leadership(reply) => Ok(reply),
+            _ => Err(self.malformed(&to, WireError::Missing("LeadershipReply"))),
         }
     }
 
     /// Calls the core of the replica on `node`, by the path that a vote takes. The call is a
-    /// pre-vote for term 0, which every release refuses without any effect.
+    /// pre-vote for term 0, which is refused without any effect.
     pub(crate) async fn ping_replica(
         &self,
         group: &Group,

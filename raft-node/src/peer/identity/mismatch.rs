@@ -92,6 +92,13 @@ pub enum Mismatch {
         /// The first version that can apply it.
         install: &'static str,
     },
+    /// Its build does not support the floor, which no group here has reached yet.
+    #[error(
+        "node {node} runs {runs}, which can't run in one cluster with {}. Stop all nodes, and start \
+         them with the new release",
+        env!("CARGO_PKG_VERSION")
+    )]
+    BelowFloor { node: NodeId, runs: String },
     /// Removed from the cluster.
     #[error(
         "node {0} was removed from the cluster: don't use its id again, and keep its data \
@@ -151,6 +158,8 @@ impl Mismatch {
             Self::CopiedDisk { .. } | Self::RunsElsewhere { .. } => Reason::CopiedDisk,
             Self::Removed(_) => Reason::Removed,
             Self::TooOld { .. } => Reason::TooOld,
+            // `TooOld` stops the peer, so one upgraded node would stop the old majority.
+            Self::BelowFloor { .. } => Reason::Malformed,
             Self::Stranger(_) | Self::OtherStart(_) => return None,
         })
     }

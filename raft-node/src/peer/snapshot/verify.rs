@@ -1,7 +1,7 @@
 //! Verifies a received snapshot against its data's own checksums, before it is installed.
 //!
 //! The checksums of a transfer are computed from the sender's disk, so they also fit damaged data.
-//! Only the receiver verifies, which protects it from senders of every release.
+//! Only the receiver verifies, so it depends on no sender's checks.
 //!
 //! A snapshot may have a damaged batch only if no member has a better copy. Waiting for an intact
 //! snapshot would then keep all other logs of the group from this replica.

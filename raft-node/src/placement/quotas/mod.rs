@@ -13,7 +13,6 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use quorate_proto::raft::v1::{GroupStorage, PlacementCall};
 use quorate_state_machine::{
     command::{Command, SetStoredElsewhere},
-    level::FormatLevel,
     split::{Phase, Share},
     types::{AccessRevision, GroupId},
     view::ViewError,
@@ -96,7 +95,7 @@ fn report(group: GroupId, result: Result<(), ViewError>) {
 }
 
 fn leads(group: &Group) -> bool {
-    group.role() == Role::Leader && group.state().level() >= FormatLevel::SAFEGUARDS
+    group.role() == Role::Leader
 }
 
 impl Counter {

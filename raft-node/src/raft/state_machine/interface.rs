@@ -15,7 +15,6 @@ use openraft::{
 use quorate_state_machine::{
     apply::ApplyItem,
     entry::EntryView,
-    level::FormatLevel,
     outcome::{Accepted, Outcome},
     planted,
     split::Phase,
@@ -135,8 +134,8 @@ impl StateMachine {
         crate::crash_point!("apply.begin");
         let store = self.state.store();
         let logged = match &mut self.locator {
-            // Builds that know only earlier levels may get this state as a snapshot, and can't follow pointers.
-            Some(locator) if self.state.level() >= FormatLevel::SEALS => {
+            // The release that has written an old state may still open it, and may not know pointers.
+            Some(locator) if !self.state.is_below_floor() => {
                 let is_placed = self.state.layout.get().is_some_and(|known| known.get().heir() > 0);
                 locator.locate(&store, &items, is_placed).await
             }

@@ -2,7 +2,6 @@
 
 use quorate_proto::{
     admin::v1::Principal,
-    copy::v1::{LogUpdate, MirrorLogs},
     v1::{Effect, ErrorDetail, ErrorKind, Record, RecordBatch, Retention, StoredBatch},
 };
 
@@ -35,14 +34,6 @@ fn copied_batch(value: &str) -> LogCopy {
     LogCopy { begin, batches: vec![stored], ..copy_step() }
 }
 
-/// Sends the same rows and batches as a mirror does.
-async fn mirror(cluster: &Cluster, copy: LogCopy) -> Result<(), Status> {
-    let LogCopy { name, rows, batches, .. } = copy;
-    let logs = vec![LogUpdate { name, rows, batches, ..Default::default() }];
-    let mirror = MirrorLogs { link: "dr".into(), run: 1, sequence: 1, logs, ..Default::default() };
-    send_copy(cluster, CopyRequest { logs: Vec::new(), mirror: Some(mirror) }).await
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_byte_more_is_refused_with_the_limit() {
     let cluster = Cluster::start(1, "").await;
@@ -62,31 +53,6 @@ async fn one_byte_more_is_refused_with_the_limit() {
     let detail = finally_refused(huge, ErrorKind::Invalid);
     assert!(detail.message.contains("a record has at most 10485760 bytes"), "{detail:?}");
     assert!(read(&mut logs, all(LOG, Level::Linearizable)).await.unwrap().0.is_empty());
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_below_level_15_keeps_the_limits_of_its_releases() {
-    let cluster = Cluster::start(1, "upgrade.hold = true").await;
-    let mut logs = cluster.logs(cluster.leader().await);
-    create(&mut logs, LOG).await;
-    let large = "v".repeat(MAX_SMALL_RECORD_BYTES + 1);
-    let small = &large[1..];
-    append(&mut logs, LOG, &[small]).await;
-    let appended = append_if(&mut logs, LOG, &[&large], Default::default()).await.map(drop);
-    let detail = finally_refused(appended.clone(), ErrorKind::Unsupported);
-    assert_eq!((detail.limit.as_str(), detail.limit_value), ("record_bytes", 1 << 20));
-    let parts = vec![part(LOG, &[small; 3], Default::default()); 3];
-    let many = logs.append_multi(AppendMultiRequest { parts, ..Default::default() }).await;
-    let cases = [
-        (appended, "a record of more than 1 MiB needs level 15"),
-        (many.map(drop), "8323072 bytes of batches needs level 15"),
-        (mirror(&cluster, copied_batch(&large)).await, "a copy of a record of more than 1 MiB"),
-        (mirror(&cluster, copied_row(large.len())).await, "more than 1 MiB needs level 15"),
-    ];
-    for (result, cause) in cases {
-        let message = finally_refused(result, ErrorKind::Unsupported).message;
-        assert!(message.contains(cause) && message.contains("upgrade.hold"), "{message}");
-    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -234,7 +234,7 @@ async fn the_largest_records_pass_through_a_snapshot_a_split_and_a_restart() {
     let mut logs = prepare(&cluster).await;
     let leader = cluster.leader().await;
     let away = (leader + 1) % 3;
-    cluster.wait_for(away, "has its level", |now| now.level >= FormatLevel::SERVICE.0).await;
+    cluster.wait_for(away, "has its level", |now| now.level >= FormatLevel::FLOOR.0).await;
     cluster.kill(away);
     let missed = cluster.applied(leader).await + 1;
     let moved = splits::log_of(1, 2);

@@ -49,7 +49,7 @@ async fn the_largest_records_cause_no_election_at_100_mbit() {
     let (cluster, _) = Cluster::start_behind(3, "[raft]\n", proxy).await;
     let logs = prepare(&cluster).await;
     let leader = cluster.leader().await;
-    cluster.wait_for(leader, "has its level", |now| now.level >= FormatLevel::SERVICE.0).await;
+    cluster.wait_for(leader, "has its level", |now| now.level >= FormatLevel::FLOOR.0).await;
     let term = cluster.status(leader).await.expect("a status").term;
 
     let value = noise(0, MAX_RECORD_BYTES);

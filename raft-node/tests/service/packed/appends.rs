@@ -51,20 +51,6 @@ async fn a_retry_in_another_form_is_recognized() {
 }
 
 #[tokio::test]
-async fn a_group_below_the_level_stores_plain_batches() {
-    let cluster = Cluster::start(1, "[upgrade]\nhold = true\n").await;
-    let mut logs = cluster.logs(cluster.leader().await);
-    create(&mut logs, LOG).await;
-    let plain = batch(50_000);
-    for part in [plain_part(&plain), packed_part(zstd(&plain))] {
-        send(&mut logs, AppendPart { sent_bytes: Some(9_000), ..part }).await.unwrap();
-    }
-    let found = stored(&mut logs).await;
-    assert_eq!(forms(&found), [None, None]);
-    assert!(found.iter().all(|stored| stored.batch == plain && stored.sent_bytes.is_none()));
-}
-
-#[tokio::test]
 async fn a_false_sent_size_is_bounded() {
     let (_cluster, mut logs) = start(1, "[state]\npack_batches = false\n").await;
     let plain = plain_part(&batch(64_000));
