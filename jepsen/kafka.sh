@@ -4,7 +4,7 @@
 # These must be valid, and a run with a careless client must not.
 #
 #   jepsen/kafka.sh [OPTION...]         the options go to `jepsen test` in the runs of groups
-#   jepsen/kafka.sh --next-to COMMIT    only the libraries' transactions, with one gateway of that release
+#   jepsen/kafka.sh --next-to COMMIT    only the libraries' transactions, with one gateway of the last release, at COMMIT
 #
 # QUORATE_BIN_DIR is the folder with jepsen, quorate and quorate-node. The release is built by jepsen/upgrade.sh, unless
 # QUORATE_RELEASED_BIN_DIR has its programs.
@@ -49,7 +49,7 @@ under_kills() {
 }
 
 if [[ ${1:-} == --next-to ]]; then
-  release=${2:?the commit of a release}
+  release=${2:?the commit of the last release}
   programs=${QUORATE_RELEASED_BIN_DIR:-$("$ROOT/jepsen/upgrade.sh" --build "$release")}
   for library in franz-go librdkafka kafkajs java; do under_kills "$library" --gateway-programs "$programs"; done
   rm -r "$store"

@@ -6,23 +6,29 @@ set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
 
+# compile ARGUMENTS...: only the profile `quick` shares its libraries, and so their features, with the tests.
+compile() {
+  local shared=()
+  [[ $PROFILE != quick ]] || shared=(-p quorate-test-deps)
+  (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked "${shared[@]}" "$@") >&2
+}
+
 if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   "$ROOT/cluster/setup.sh" >&2
   need_cargo
+  use_quick_build
   # With --hosts, the node is copied to other machines.
-  if [[ " $* " == *" --hosts"* ]]; then use_static_rocksdb; else use_prebuilt_rocksdb; fi
+  [[ " $* " != *" --hosts"* ]] || use_static_rocksdb
   first_build >&2
-  (cd "$ROOT" && with_progress \
-    cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster -p quorate-jepsen --bins) >&2
-  [[ ${1:-} != scale ]] || (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node \
-    -p quorate-cluster -p quorate-jepsen -p quorate-client --example conformance) >&2
+  programs=(-p quorate-raft-node -p quorate-cluster -p quorate-jepsen)
+  compile "${programs[@]}" --bins
+  [[ ${1:-} != scale ]] || compile "${programs[@]}" -p quorate-client --example conformance
   for word in "$@"; do
     if [[ $word == mutants || $word == --mutant* ]]; then
       # These programs have other names than the real ones, which stay as they are.
-      (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node \
-        --features planted --bin quorate-node-planted) >&2
-      [[ $1 == installed || $1 == scale ]] || (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked \
-        -p quorate-cluster --features planted --bin quorate-planted) >&2
+      compile -p quorate-raft-node --features quorate-raft-node/planted --bin quorate-node-planted
+      [[ $1 == installed || $1 == scale ]] ||
+        compile -p quorate-cluster --features quorate-cluster/planted --bin quorate-planted
       break
     fi
   done

@@ -110,10 +110,14 @@ case ${1:-} in
     "$ROOT/cluster/setup.sh" >&2
     need_cargo
     cd "$ROOT"
-    cargo build --profile "$PROFILE" --locked --quiet -p quorate-raft-node --bin quorate-node
-    cargo build --profile "$PROFILE" --locked --quiet -p quorate-raft-node --features planted \
+    use_quick_build
+    # The node is copied to the hosts.
+    use_static_rocksdb
+    shared=(--profile "$PROFILE" --locked -p quorate-test-deps)
+    cargo build "${shared[@]}" --quiet -p quorate-raft-node --bin quorate-node
+    cargo build "${shared[@]}" --quiet -p quorate-raft-node --features quorate-raft-node/planted \
       --bin quorate-node-planted
-    exec cargo test --profile "$PROFILE" --locked -p quorate-jepsen --features ssh-hosts --test ssh -- \
+    exec cargo test "${shared[@]}" -p quorate-jepsen --features quorate-jepsen/ssh-hosts --test ssh -- \
       --test-threads 2
     ;;
   run)

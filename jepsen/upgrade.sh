@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Upgrades a cluster of a released version node by node, under load.
+# Upgrades a cluster of the last release node by node, under load.
 set -euo pipefail
 # This test has its own cluster, which does not affect others of this checkout.
 QUORATE_RUN_DIR=${QUORATE_RUN_DIR:-$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)/target/upgrade}
@@ -11,13 +11,15 @@ usage() {
   cat <<'TEXT'
 Usage: jepsen/upgrade.sh [--build] [COMMIT]
 
-Builds a released version from git (by default the first one, bcff238) and this version, and starts three
-nodes of the released one. While the released client appends, it upgrades a node, downgrades it again, and
-then upgrades all nodes. Before its turn, the last node needs a snapshot with large batches from an upgraded one.
-The exit code is 0 if no append failed, nothing is lost or repeated, the replicas are equal, both clients still
-work, all groups have reached the format level of this version, and the released client reads a record of 10 MiB.
+Builds the last release from git, and this version, and starts three nodes of the release. While the released
+client appends, it upgrades a node, downgrades it again, and then upgrades all nodes. Before its turn, the last
+node needs a snapshot with large batches from an upgraded one. The exit code is 0 if no append failed, nothing
+is lost or repeated, the replicas are equal, both clients still work, and all groups have the format level of
+this version.
 
-ci/test.sh --full upgrades runs this for each release.
+COMMIT is that of the last release, which is the default. No older release runs next to this version.
+
+ci/test.sh --full upgrades runs this.
 
   --build  only builds the released version, into target/released/COMMIT, and prints that folder
 
@@ -27,13 +29,11 @@ Environment:
 TEXT
 }
 
+LAST_RELEASE=104104aa
 LOG_NAME=upgraded
 RATE=200
-# Batches that this version would keep in the Raft log's segments, which no release before it can read.
+# Its batches stay in the Raft log's segments, which a snapshot then has to carry.
 LARGE_LOG=large
-# Its one record is larger than any release before 0.10.0 can append.
-LARGEST_LOG=largest
-RECORD_BYTES=$((10 << 20))
 
 only_build=no
 case ${1:-} in
@@ -41,7 +41,7 @@ case ${1:-} in
   -h | --help) usage; exit 0 ;;
   -*) usage >&2; exit 2 ;;
 esac
-commit=$(git -C "$ROOT" rev-parse --short "${1:-bcff238}^{commit}") || die "no such commit: ${1:-bcff238}"
+commit=$(git -C "$ROOT" rev-parse --short "${1:-$LAST_RELEASE}^{commit}") || die "no such commit: ${1:-$LAST_RELEASE}"
 released=$TARGET_DIR/released
 old_bin=${QUORATE_RELEASED_BIN_DIR:-$released/$commit}
 
@@ -96,15 +96,14 @@ purged_past() { (($(reported purged_index | sed -n 1p) + 0 > $1)); }
 # serves N BIN_DIR LOG FILE: whether node N has exactly these lines, read with the client in BIN_DIR.
 serves() { "$2/quorate" read "$3" --node "$(node_address "$1")" --consistency linearizable | cmp -s - "$4"; }
 
-appends_largest() { quorate append "$LARGEST_LOG" "$RUN_DIR/largest" --create >/dev/null; }
-
 # Makes node $1, which runs the released version, catch up by a snapshot from an upgraded node.
 snapshot_to_released() {
   local last before
   stop_node "$1"
   last=$(reported last_log_index | tail -n 1)
   head -c 18M /dev/urandom | base64 -w 4096 >"$RUN_DIR/large"
-  quorate append "$LARGE_LOG" "$RUN_DIR/large" --create >/dev/null 2>&1 || die "appending large batches failed"
+  "$old_bin/quorate" append "$LARGE_LOG" "$RUN_DIR/large" --create >/dev/null 2>&1 ||
+    die "appending large batches failed"
   wait_for 60 purged_past "$last" || die "the upgraded nodes did not purge their logs past entry $last"
   before=$(wc -l <"$(node_log "$1")")
   restart "$1" "$old_bin" "$commit, and is behind the others' logs"
@@ -116,7 +115,7 @@ title "Building $commit and this version"
 build_released
 build
 new_bin=$BIN_DIR
-info "$("$old_bin/quorate-node" --version) → $("$new_bin/quorate-node" --version)"
+info "$("$old_bin/quorate-node" --version) → $("$new_bin/quorate-node" --version | sed -n 1p)"
 
 append_pid=
 end() {
@@ -135,6 +134,8 @@ title "Three nodes of $commit"
 "$old_bin/quorate" config local --nodes "$NODES" --dir "$RUN_DIR" --base-port "$BASE_PORT" >/dev/null
 for ((n = 1; n <= NODES; n++)); do BIN_DIR=$old_bin start_node "$n"; done
 whole_within 30
+# A node of this version joins only a cluster that has finished its last upgrade.
+wait_for 30 raised "$(reported supported_level)" || die "the nodes of $commit did not raise their format level"
 "$old_bin/quorate" log create "$LOG_NAME" >/dev/null
 # Appends lines until the file `enough` exists.
 : >"$RUN_DIR/lines"
@@ -169,9 +170,6 @@ check "so does this one" appended_all "$new_bin"
 echo "line of $commit" | tee -a "$RUN_DIR/lines" | "$old_bin/quorate" append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 echo "line of this version" | tee -a "$RUN_DIR/lines" | quorate append "$LOG_NAME" >/dev/null 2>&1 || failed=yes
 check "both go on appending" appended_all "$new_bin"
-{ head -c $((RECORD_BYTES * 3 / 4)) /dev/urandom | base64 -w 0; echo; } >"$RUN_DIR/largest"
-check "this client appends a record of 10 MiB" appends_largest
-check "the client of $commit reads it" serves "$NODES" "$old_bin" "$LARGEST_LOG" "$RUN_DIR/largest"
 check "node $NODES still serves the large batches" serves "$NODES" "$new_bin" "$LARGE_LOG" "$RUN_DIR/large"
 check "the replicas are equal" replicas_equal
 if [[ $failed == yes ]]; then
@@ -180,6 +178,6 @@ if [[ $failed == yes ]]; then
   exit 1
 fi
 end
-rm -f "$RUN_DIR/lines" "$RUN_DIR/large" "$RUN_DIR/largest" "$RUN_DIR/enough"
+rm -f "$RUN_DIR/lines" "$RUN_DIR/large" "$RUN_DIR/enough"
 wipe_run_dir
 good "upgraded"

@@ -12,8 +12,8 @@ use std::{env, path::Path};
 fn main() {
     println!("cargo:rerun-if-changed=build.rs");
     println!("cargo:rerun-if-env-changed=CXX");
-    // Not set without the feature `rocksdb`.
-    let Some(package) = env::var_os("DEP_ROCKSDB_CARGO_MANIFEST_DIR") else { return };
+    let package = env::var_os("DEP_ROCKSDB_CARGO_MANIFEST_DIR");
+    let package = package.expect("librocksdb-sys tells its dependents where its sources are");
     let is = |name: &str, value: &str| env::var(name).is_ok_and(|set| set == value);
     println!("cargo:rerun-if-env-changed=ROCKSDB_LIB_DIR");
     let prebuilt = env::var_os("ROCKSDB_LIB_DIR");

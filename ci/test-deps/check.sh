@@ -1,11 +1,10 @@
 #!/usr/bin/env bash
-# Fails if some build of tests would compile a dependency with another version or other features than the whole
-# workspace has.
+# Fails if the quickstart or some build of tests would compile a library with other features than the
+# whole workspace has.
 set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../cluster/lib.sh"
 need_cargo
-use_test_flags
 cd "$ROOT"
 
 # packages ARGUMENTS...: a line "NAME VERSION [(PATH)] FEATURES" for each build of a package.
@@ -28,11 +27,19 @@ compare() {
   failed=yes
 }
 
-# The simulation has planted faults in its own builds of our crates.
-for dir in jepsen/sim client/python; do
-  lines=$(packages --manifest-path "$dir/Cargo.toml" --all-features | grep -v '^quorate-')
-  compare "$dir" "$lines"
-done
+# programs WHAT ARGUMENTS...: the same for a build without tests, which has no dev-dependencies.
+programs() {
+  local lines
+  lines=$(packages --edges no-dev -p quorate-test-deps "${@:2}")
+  compare "$1" "$lines"
+}
+
+programs "the quickstart" -p quorate-raft-node -p quorate-cluster
+programs "the fault suite" -p quorate-raft-node -p quorate-cluster -p quorate-jepsen
+programs "the simulation" -p quorate-sim
+lines=$(packages --workspace --exclude quorate-bench)
+compare "the short tier" "$lines"
+programs "the Python binding" -p quorate-python
 members=$(packages --workspace --depth 0 | cut -d ' ' -f 1)
 for member in $members; do
   lines=$(packages -p "$member" -p quorate-test-deps)
@@ -40,4 +47,4 @@ for member in $members; do
 done
 
 [[ $failed == no ]] || die "some dependencies would be compiled twice" \
-  "add the missing features to ci/test-deps/Cargo.toml, and lock the same versions in all three Cargo.lock files"
+  "add the missing features to ci/test-deps/Cargo.toml"

@@ -257,12 +257,16 @@ async fn every_step(name: &str, part: fn(Reach) -> bool) -> Result<()> {
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn death_at_every_step_of_log_and_apply() -> Result<()> {
-    every_step("kill-points", |reach| reach != Reach::Snapshot).await
-}
+mod long_running {
+    use super::*;
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn death_at_every_step_of_a_snapshot_received() -> Result<()> {
-    every_step("kill-points-snapshot", |reach| reach == Reach::Snapshot).await
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn death_at_every_step_of_log_and_apply() -> Result<()> {
+        every_step("kill-points", |reach| reach != Reach::Snapshot).await
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn death_at_every_step_of_a_snapshot_received() -> Result<()> {
+        every_step("kill-points-snapshot", |reach| reach == Reach::Snapshot).await
+    }
 }

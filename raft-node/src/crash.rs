@@ -3,7 +3,7 @@
 //!
 //! `QUORATE_CRASH_AT=<point>[:<n>]` kills the process when it reaches the point for the n-th time
 //! (default 1). Every build has them, so that tests use the released program. Without the variable,
-//! a point costs one relaxed load.
+//! a point costs two loads.
 
 use std::sync::{
     OnceLock,
@@ -83,7 +83,6 @@ fn parse(value: &str) -> Result<(String, u64), String> {
 
 /// Crash points in simulations. A simulation may unwind from one, which ends only the tasks of one
 /// simulated node.
-#[cfg(feature = "simulation")]
 pub mod simulated {
     use std::cell::Cell;
 
@@ -106,7 +105,6 @@ pub mod simulated {
 /// Called at a crash point, by [`crate::crash_point!`].
 pub fn pass(point: &'static str) {
     debug_assert!(POINTS.contains(&point), "{point} is missing in crash::POINTS");
-    #[cfg(feature = "simulation")]
     simulated::pass(point);
     if !ARMED.load(Ordering::Relaxed) {
         return;

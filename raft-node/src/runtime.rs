@@ -14,7 +14,7 @@ use std::{
 };
 
 use futures::{FutureExt, future::BoxFuture};
-use quorate_state_machine::{store::DiskWaits, types::GroupId};
+use quorate_state_machine::{simulation, store::DiskWaits, types::GroupId};
 pub use tokio::time::{Instant, error::Elapsed};
 
 /// Handle to a spawned task.
@@ -121,7 +121,7 @@ pub async fn next_beat(period: Duration) {
 pub fn until_beat(period: Duration) -> Duration {
     static ORIGIN: std::sync::OnceLock<Instant> = std::sync::OnceLock::new();
     // A simulated run must not depend on earlier runs in its process.
-    if cfg!(feature = "simulation") {
+    if simulation::is_on() {
         return period;
     }
     let passed_ns = ORIGIN.get_or_init(now).elapsed().as_nanos() % period.as_nanos();
@@ -199,7 +199,7 @@ pub fn now() -> Instant {
 /// If the work panics, which also aborts the process.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     // On another thread it would finish at a random time.
-    if cfg!(feature = "simulation") {
+    if simulation::is_on() {
         return work();
     }
     let task = spawn_blocking(Box::new(move || Box::new(work())));

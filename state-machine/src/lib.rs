@@ -15,7 +15,7 @@
 //! | `view`, `memory`, `rocks`, `image`, `store` | where the state is kept |
 //! | `topic` | which logs are the partitions of a topic, for rules and links |
 //! | `lineage`, `history` | which incarnations a log continues; which points a group has passed |
-//! | `planted` | faults that tests switch on |
+//! | `simulation`, `planted` | the switch for simulated nodes; faults that tests switch on |
 //!
 //! Each feature has a folder. Its `commands.rs` has every command's definition, answer, codec, format
 //! level, permission and apply.
@@ -71,9 +71,9 @@ pub mod producers;
 pub mod read;
 pub mod record_times;
 pub mod retention;
-#[cfg(feature = "rocksdb")]
 pub mod rocks;
 pub mod schedule;
+pub mod simulation;
 pub mod split;
 pub mod store;
 pub mod table;

@@ -2,7 +2,8 @@
 //! whole workspace is tested.
 //!
 //! Cargo compiles a package again for each set of features, and with it every package that depends
-//! on it. The tests of one crate, the simulation and the Python binding include this crate, so all
-//! of them share one build of each dependency. `check.sh` names the features that are missing here.
+//! on it. The quickstart, the tests of one crate, the simulation and the Python binding include this
+//! crate, so all of them share one build of each dependency. `check.sh` names the features that are
+//! missing here.
 //!
-//! No program that users build depends on this crate.
+//! No program depends on this crate, so a release has none of these features.

@@ -11,25 +11,29 @@ const OPERATIONS: usize = 1_000_000;
 /// Allows for a busy machine; an idle one needs a fraction of it.
 const ENOUGH_S: f64 = 30.0;
 
-#[test]
-fn a_million_operations_take_seconds() {
-    let mut history = common::good(5, OPERATIONS);
-    let start = Instant::now();
-    let report = check(&history);
-    let took = start.elapsed().as_secs_f64();
-    assert_eq!(report.verdict(), Verdict::Valid, "{report}");
-    println!("{OPERATIONS} operations: {took:.2} s ({report})");
-    assert!(took < ENOUGH_S, "{took:.1} s");
+mod long_running {
+    use super::*;
 
-    // The worst case takes little longer: everything is wrong, and everything is reported.
-    for replica in &mut history.replicas {
-        let half = replica.batches.len() / 2;
-        replica.batches.rotate_left(half);
+    #[test]
+    fn a_million_operations_take_seconds() {
+        let mut history = common::good(5, OPERATIONS);
+        let start = Instant::now();
+        let report = check(&history);
+        let took = start.elapsed().as_secs_f64();
+        assert_eq!(report.verdict(), Verdict::Valid, "{report}");
+        println!("{OPERATIONS} operations: {took:.2} s ({report})");
+        assert!(took < ENOUGH_S, "{took:.1} s");
+
+        // The worst case takes little longer: everything is wrong, and everything is reported.
+        for replica in &mut history.replicas {
+            let half = replica.batches.len() / 2;
+            replica.batches.rotate_left(half);
+        }
+        let start = Instant::now();
+        let report = check(&history);
+        let took = start.elapsed().as_secs_f64();
+        assert_eq!(report.verdict(), Verdict::Invalid);
+        println!("and wrong everywhere: {took:.2} s, {} anomalies", report.anomalies.len());
+        assert!(took < ENOUGH_S, "{took:.1} s");
     }
-    let start = Instant::now();
-    let report = check(&history);
-    let took = start.elapsed().as_secs_f64();
-    assert_eq!(report.verdict(), Verdict::Invalid);
-    println!("and wrong everywhere: {took:.2} s, {} anomalies", report.anomalies.len());
-    assert!(took < ENOUGH_S, "{took:.1} s");
 }

@@ -13,9 +13,8 @@ use crate::{cluster, node, rpc, world::HostId};
 const ATTEMPT: Duration = Duration::from_millis(2500);
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Waits until the change is complete, and passes each obstacle to `note`. False if the cluster's
-/// format level has no goals.
-pub async fn reach(add: Option<HostId>, remove: Option<HostId>, note: fn(String)) -> bool {
+/// Waits until the change is complete, and passes each obstacle to `note`.
+pub async fn reach(add: Option<HostId>, remove: Option<HostId>, note: fn(String)) {
     let add = add.map(|node_id| NewMember {
         node_id,
         peer_address: node::address(node_id).peer,
@@ -32,7 +31,6 @@ pub async fn reach(add: Option<HostId>, remove: Option<HostId>, note: fn(String)
         });
         match recorded.await {
             Ok(_) => break,
-            Err(failure) if failure.kind == "UNSUPPORTED" => return false,
             Err(failure) => note(failure.detail.map_or(failure.kind, |detail| detail.message)),
         }
     }
@@ -43,7 +41,7 @@ pub async fn reach(add: Option<HostId>, remove: Option<HostId>, note: fn(String)
             admin.get_member_goals(request).await
         });
         match asked.await.map(|answer| answer.into_inner().goals) {
-            Ok(goals) if goals.is_empty() => return true,
+            Ok(goals) if goals.is_empty() => return,
             Ok(goals) => note(format!("{goals:?}")),
             Err(failure) => note(failure.kind),
         }

@@ -15,7 +15,6 @@ use std::{
 
 use quorate_jepsen_core::seed::Seed;
 use quorate_raft_node::clock::{BootInstant, Clock};
-use quorate_state_machine::planted;
 use tokio::{
     runtime::{Builder, Handle, RngSeed, Runtime},
     time::Instant,
@@ -47,8 +46,6 @@ pub struct Host {
     stopped_ms: u64,
     /// How much faster its clock runs, in millionths.
     pub rate_ppm: i64,
-    /// It runs the first release.
-    pub first_release: bool,
 }
 
 impl Host {
@@ -64,22 +61,14 @@ impl Host {
             .expect("a runtime without I/O needs nothing of the system");
         HANDLES.with_borrow_mut(|handles| handles.insert(id, runtime.handle().clone()));
         let started = runtime.block_on(async { Instant::now() });
-        Self {
-            id,
-            runtime: Some(runtime),
-            started,
-            elapsed_us: 0,
-            stopped_ms: 0,
-            rate_ppm: 0,
-            first_release: false,
-        }
+        Self { id, runtime: Some(runtime), started, elapsed_us: 0, stopped_ms: 0, rate_ppm: 0 }
     }
 
     fn within<T>(&self, work: impl FnOnce(&Runtime) -> T) -> T {
         let before = world::current();
         world::enter(self.id);
-        planted::set_unseen_ms(self.stopped_ms);
-        planted::set_first_release(self.first_release);
+        #[cfg(feature = "planted")]
+        quorate_state_machine::planted::thread::set_unseen(Duration::from_millis(self.stopped_ms));
         let done = work(self.runtime.as_ref().expect("a host has a runtime until it is dropped"));
         world::enter(before);
         done

@@ -13,6 +13,9 @@ use crate::{
     settle,
 };
 
+/// Whether this build has the faults, and not only their list.
+pub const ARE_BUILT: bool = cfg!(feature = "planted");
+
 /// A planted fault.
 #[derive(Clone, Copy, Debug)]
 pub struct Mutant {
@@ -132,13 +135,6 @@ pub const ALL: &[Mutant] = &[
         breaks: "P13",
         theme: Theme::Mixed,
         caught_as: &["incarnation-reused", "incarnations-mixed"],
-    },
-    Mutant {
-        // Some of the members still run a release that can't apply the new format level.
-        name: "level_raised_too_early",
-        breaks: "P1",
-        theme: Theme::Network,
-        caught_as: &["digests-differ"],
     },
     Mutant {
         // Apply relies on the node that took the call, which may not know of the revocation yet.

@@ -33,7 +33,11 @@ use quorate_raft_node::{
     raft::{compaction::Rule, group::Group, settings::Timing},
     runtime,
 };
-use quorate_state_machine::{planted, store::StoreOptions, types::ReadLevel};
+use quorate_state_machine::{
+    image, planted,
+    store::{Store, StoreOptions},
+    types::ReadLevel,
+};
 
 use crate::{
     disk::DiskLog,
@@ -92,6 +96,14 @@ pub(crate) fn address(node: HostId) -> NodeAddress {
     NodeAddress { peer: format!("n{node}:7201"), client: format!("n{node}:7101") }
 }
 
+/// The store of a simulated node.
+pub(crate) fn image(store: &Store) -> &image::Store {
+    match store {
+        Store::Image(image) => image,
+        Store::Rocks(_) => unreachable!("the thread of a world has the simulation switched on"),
+    }
+}
+
 impl Node {
     /// The groups that run on it, in order.
     #[must_use]
@@ -109,11 +121,7 @@ impl Node {
         }
         let id = setup.id;
         let me = LocalIdentity::new(cluster_of(id), id, uuid_of(id), setup.groups);
-        // The first release does not number its starts.
-        let me = match planted::first_release() {
-            true => me,
-            false => me.started(start::begin(&setup.dir)?),
-        };
+        let me = me.started(start::begin(&setup.dir)?);
         let seams = Seams {
             transport: Arc::new(SimTransport::new(id)),
             peer_stats: Arc::default(),

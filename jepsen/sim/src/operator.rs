@@ -1,6 +1,6 @@
 //! Changes the members of the groups, as an operator does with `quorate member`. Half of the changes are
-//! recorded as goals. The others go through one group after the other, as with older releases, and each
-//! step is repeated until it is known to be done. A refusal that names a reason is respected.
+//! recorded as goals. The others go through one group after the other, and each step is
+//! repeated until it is known to be done. A refusal that names a reason is respected.
 //!
 //! There is one change at a time, and it must end after all faults were healed. The steps are the node's
 //! own (`raft-node/src/raft/members.rs`), called over the network.
@@ -180,17 +180,17 @@ impl Operator {
     /// False if the job has to be done group by group.
     async fn by_goals(&mut self, job: Job) -> bool {
         let note = |why: String| LAST_FAILURE.set(why);
-        let is_done = match job {
+        match job {
             Job::Add(node) => goals::reach(Some(node), None, note).await,
             Job::Remove(node) => goals::reach(None, Some(node), note).await,
             Job::Replace { lost, by } => goals::reach(Some(by), Some(lost), note).await,
             // It aims at the check of a single group, immediately after the loss.
-            Job::RemoveAfterLoss { .. } => false,
-        };
-        if is_done && let Job::Remove(node) = job {
+            Job::RemoveAfterLoss { .. } => return false,
+        }
+        if let Job::Remove(node) = job {
             self.retire(node).await;
         }
-        is_done
+        true
     }
 
     async fn retire(&mut self, node: HostId) {

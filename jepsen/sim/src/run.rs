@@ -9,7 +9,6 @@ use quorate_jepsen_core::{
     seed::Seed,
 };
 use quorate_raft_node::raft::settings::Timing;
-use quorate_state_machine::{level::FormatLevel, planted};
 
 use crate::{
     cluster::{self, Cluster, Shape},
@@ -24,6 +23,7 @@ use crate::{
         stalls::Stalls,
         succession::Succession,
     },
+    mutants,
     nemesis::Nemesis,
     operator, placement, record,
     schedule::{self, Planned, Theme},
@@ -140,8 +140,12 @@ pub fn note_panics() {
 }
 
 /// Runs a plan, in its own thread.
+///
+/// # Panics
+/// The plan has a mutant, and this build has none.
 #[must_use]
 pub fn run(plan: &Plan) -> Outcome {
+    assert!(mutants::ARE_BUILT || plan.mutant.is_none(), "a mutant needs the feature `planted`");
     let plan = plan.clone();
     let thread = std::thread::Builder::new().name(format!("seed-{}", plan.seed));
     let running = thread.spawn(move || {
@@ -149,7 +153,8 @@ pub fn run(plan: &Plan) -> Outcome {
         let plan = Plan { theme: plan.theme.map(|theme| theme.resolve(&seed)), ..plan };
         dice::seed_thread(&seed);
         PANICS.set(Some(Vec::new()));
-        planted::plant(plan.mutant);
+        #[cfg(feature = "planted")]
+        quorate_state_machine::planted::thread::plant(plan.mutant);
         Run::new(&plan, seed).finish(&plan)
     });
     let running = running.expect("a thread for the run");
@@ -202,8 +207,7 @@ fn shape(plan: &Plan, seed: &Seed) -> Shape {
         pipes: plan.pipes.unwrap_or(pipes),
     };
     if matches!(plan.theme, Some(Theme::HungDisks | Theme::FlakyLinks | Theme::HalfAlive)) {
-        // Runs with pipes have no nodes of the first release, which report nothing in Hellos, and
-        // keep their leases.
+        // Workers keep the groups busy while these faults last.
         return Shape { pipes: true, ..shape };
     }
     if plan.theme == Some(Theme::Placement) {
@@ -464,7 +468,7 @@ impl Run {
         }
         settle::read_back(&shape);
         self.go(settle::TIMEOUT, |run| settle::all_done("read", &run.shape));
-        // A leader may have proposed something on its own meanwhile, such as a format level.
+        // A leader may have proposed something on its own meanwhile, such as a trim.
         if !self.go(settle::TIMEOUT, |_| standstill.look()) {
             return self.no_progress(format!("replicas keep moving: {}", standstill.describe()));
         }
@@ -485,10 +489,6 @@ impl Run {
         let replicas =
             placement::map().map_or(cluster::in_service().len(), |map| map.replicas as usize);
         let disks: Vec<_> = self.shape.all_ids().map(crate::disk::stats).collect();
-        let nodes = cluster::in_service().into_iter().filter_map(cluster::node);
-        let levels = nodes.flat_map(|node| node.groups()).map(|group| group.state().level());
-        let (newest, held_back): (Vec<_>, Vec<_>) =
-            levels.partition(|l| *l == FormatLevel::HIGHEST);
         // Before the world, so that no part of a node outlives it.
         self.cluster = None;
         let ticks = world::tick();
@@ -539,8 +539,6 @@ impl Run {
         let refused = history.ops.iter().filter(by_rules);
         counts.insert("calls that no rule allowed", refused.count() as u64);
         counts.insert("deaths at crash points", died_at_points);
-        counts.insert("replicas at the newest level", newest.len() as u64);
-        counts.insert("replicas held back", held_back.len() as u64);
         counts.insert("lost log entries", disks.iter().map(|d| d.lost_entries).sum());
         counts.insert("lost votes", disks.iter().map(|d| d.lost_votes).sum());
         found.sort();

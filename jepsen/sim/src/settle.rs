@@ -15,7 +15,7 @@ use crate::{
     cluster::{self, Cluster, Shape},
     host,
     invariants::Violation,
-    placement, record, rpc, sites,
+    node, placement, record, rpc, sites,
     workload::{self, Client, principals, recreated},
     world::{self, CLIENTS, HostId},
 };
@@ -257,7 +257,7 @@ pub fn compare(cluster: &Cluster, found: &mut Vec<Violation>) {
         for id in cluster::in_service() {
             let Some(group) = cluster::group(id, number) else { continue };
             let rows: Rows = {
-                let rows = group.store().rows();
+                let rows = node::image(&group.store()).rows();
                 rows.rows().map(|(key, value)| (key.to_vec(), value.clone())).collect()
             };
             match &first {

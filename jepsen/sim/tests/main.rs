@@ -6,4 +6,6 @@ mod dice;
 mod disk;
 mod groups;
 mod openraft;
+#[cfg(feature = "planted")]
+mod planted;
 mod runs;

@@ -1,12 +1,12 @@
-//! The simulation itself: a seed repeats its run, and a planted fault is caught and its schedule cut down.
+//! The simulation itself: a seed repeats its run, and the runs cover what they should.
 
 use quorate_jepsen_core::check::{Kind, Verdict};
 use quorate_sim::{
     invariants::{access, leaders, pipes, retention, stalls, succession},
-    mutants::{self, Mutant},
+    mutants,
     run::{self, Plan},
     schedule::Theme,
-    settle, shrink,
+    settle,
 };
 
 pub(crate) fn plan(seed: u64) -> Plan {
@@ -58,41 +58,6 @@ fn a_voter_that_missed_a_split_is_removed_while_another_is_lost() {
     assert_eq!(outcome.verdict(), Verdict::Valid, "{:?}", outcome.violations);
 }
 
-#[test]
-fn a_leader_with_a_hung_disk_hands_over_unless_a_majority_hangs() {
-    let plan = Plan { fault_ticks: 6000, ..plan(0) };
-    for name in ["stalled_leader_stays", "hand_over_to_stalled"] {
-        let mutant = Mutant::named(name).expect("there is one");
-        let caught = mutant.hunt(&plan, 1, 30, 2).expect("caught");
-        let failed = mutant.clean(&plan, caught.outcome.seed, 1, 1);
-        assert_eq!(failed.map(|outcome| outcome.violations), None, "without {name}");
-    }
-}
-
-#[test]
-fn a_killed_leader_is_replaced_at_once_and_a_flaky_link_elects_nobody() {
-    for mutant in mutants::ALL.iter().filter(|mutant| mutant.theme == Theme::FlakyLinks) {
-        let caught = mutant.hunt(&plan(0), 1, 30, 2).expect(mutant.name);
-        let failed = mutant.clean(&plan(0), caught.outcome.seed, 1, 1);
-        assert_eq!(failed.map(|outcome| outcome.violations), None, "without {}", mutant.name);
-    }
-}
-
-/// A group's format level rises once its last node of the first release is gone.
-#[test]
-fn clusters_of_two_releases_agree_and_are_upgraded() {
-    let mut seen = [0, 0];
-    for seed in 1..=12 {
-        let outcome = run::run(&plan(seed));
-        assert_eq!(outcome.verdict(), Verdict::Valid, "{:?}", outcome.violations);
-        let count = |what| outcome.counts[what];
-        let (newest, held) = (count("replicas at the newest level"), count("replicas held back"));
-        seen[0] += newest;
-        seen[1] += held;
-    }
-    assert!(seen[0] > 0 && seen[1] > 0, "{seen:?}");
-}
-
 /// Workers take over from each other while the cluster has faults, and nothing is moved twice.
 #[test]
 fn records_are_piped_once_during_a_run() {
@@ -139,21 +104,4 @@ fn mutants_are_caught_by_names_that_exist() {
             assert!(known.contains(name), "{}: {name}", mutant.name);
         }
     }
-}
-
-#[test]
-fn a_planted_fault_is_caught_and_its_schedule_cut_down() {
-    let mutant = Mutant::named("skip_log_fsync").expect("there is one");
-    let caught = mutant.hunt(&plan(0), 1, 100, 2).expect("caught");
-    let failed = caught.outcome;
-    let recreated = Some(mutant.recreated());
-    let (principals, pipes) = (Some(mutant.principals()), Some(mutant.pipes()));
-    let mutant = Some(mutant.name);
-    let plan = Plan { mutant, recreated, principals, pipes, ..plan(failed.seed) };
-    let shrunk = shrink::shrink(&plan, &failed, 40);
-    assert!(shrunk.keep.len() <= failed.schedule.len());
-    let schedule = shrink::pick(&failed.schedule, &shrunk.keep);
-    let again = run::run(&Plan { schedule: Some(schedule), ..plan });
-    assert_eq!(again.violations.first(), shrunk.outcome.violations.first());
-    assert_eq!(again.trace, shrunk.outcome.trace, "a shortened schedule repeats its run as well");
 }

@@ -21,10 +21,7 @@ fn check(world: &World, view: &View, is_linked: bool) -> Result<()> {
             bail!("{} {name}: {}", one.label(), finding.shortfall.problem);
         }
     }
-    // Nodes of earlier releases send links, but don't assess them.
-    let mut nodes = view.statuses.values();
-    let is_owed =
-        nodes.any(|node| node.links.iter().any(|row| row.suspended_max_loss_ms.is_some()));
+    let is_owed = view.statuses.values().any(|node| !node.links.is_empty());
     let is_listed = assessments.iter().any(|one| one.kind == ServiceKind::Mirror);
     ensure!(is_listed || !is_owed, "the status leaves a link out");
     Ok(())

@@ -72,7 +72,7 @@ impl Direct {
         Ok(())
     }
 
-    /// Returns without a failure if the node wants a call: it is a released one, or a relay.
+    /// Returns without a failure if the node wants a call, as a relay does.
     async fn tail_on_stream(
         &self,
         request: TailRequest,
@@ -83,11 +83,8 @@ impl Direct {
         let send = |request: TailManyRequest| drop(requests.unbounded_send(request));
         let open = vec![TaggedTail { tag: 1, tail: Some(request) }];
         send(TailManyRequest { open, ..Default::default() });
-        let mut stream = match self.client().tail_many(unsent).await {
-            Ok(stream) => stream.into_inner(),
-            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(()),
-            Err(status) => return Err(Failure::of(&status)),
-        };
+        let opened = self.client().tail_many(unsent).await;
+        let mut stream = opened.map_err(|status| Failure::of(&status))?.into_inner();
         while let Some(message) = stream.message().await.map_err(|status| Failure::of(&status))? {
             for answer in message.answers {
                 match answer.result {

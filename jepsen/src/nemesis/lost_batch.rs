@@ -20,18 +20,12 @@ use crate::{
 const RECORDS: usize = 8;
 const RECORD_BYTES: usize = 40 << 10;
 
-/// The format level from which records can be given up.
-const LEVEL: u32 = 15;
-
 /// The offset of the lost record.
 const LOST: usize = 3;
 
 pub(super) async fn lose(strike: &mut Strike<'_>) -> Result<Effect> {
-    let view = strike.site.view().await;
-    let is_upgraded =
-        view.statuses.values().flat_map(|node| &node.groups).all(|it| it.level >= LEVEL);
     // An operation may have stopped a member, and nothing is given up without its answer.
-    if strike.is_during_operation || !is_upgraded {
+    if strike.is_during_operation {
         return rotten_byte::rot(strike, Target::Leader, Place::Segment).await;
     }
     strike.prefer_logs().await;

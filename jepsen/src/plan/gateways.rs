@@ -1,5 +1,4 @@
-//! The faults that every run of a Kafka client has, in addition to the requested ones, and what a
-//! gateway of an earlier release rules out.
+//! The faults that every run of a Kafka client has, in addition to the requested ones.
 
 use quorate_jepsen_core::seed::Seed;
 
@@ -8,10 +7,7 @@ use super::{
     schedule::{QUIET_MS, Window},
 };
 use crate::{
-    nemesis::{
-        fault::{Fault, Kind},
-        target::Target,
-    },
+    nemesis::{fault::Fault, target::Target},
     operations::Course,
     sdk::Sdk,
     workload::kinds::Workload,
@@ -70,14 +66,8 @@ impl Plan {
 /// The reasons for which a plan is impossible.
 pub(super) fn conflicts(plan: &Plan) -> Vec<String> {
     let mut reasons = Vec::new();
-    if plan.topology.gateway_programs.is_none() {
-        return reasons;
-    }
-    if !plan.topology.has(Service::Kafka) {
+    if plan.topology.gateway_programs.is_some() && !plan.topology.has(Service::Kafka) {
         reasons.push("--gateway-programs needs --services kafka".to_owned());
-    }
-    if plan.schedule.kinds().contains(&Kind::RestrictedCommits) {
-        reasons.push("restricted-commits needs all gateways of this version".to_owned());
     }
     reasons
 }
@@ -86,6 +76,7 @@ pub(super) fn conflicts(plan: &Plan) -> Vec<String> {
 mod tests {
     use super::*;
     use crate::{
+        nemesis::fault::Kind,
         plan::schedule::Schedule,
         workload::kinds::Clients,
         world::{kafka::Library, needs::Need, topology::Topology},
@@ -125,16 +116,14 @@ mod tests {
     }
 
     #[test]
-    fn a_released_gateway_takes_kills_but_no_restricted_commits() {
+    fn a_released_gateway_needs_the_service_and_takes_kills() {
         let kills = include_str!("../../scenarios/transactions-kills.json");
         let mut plan = Plan { schedule: serde_json::from_str(kills).unwrap(), ..plan(Sdk::Kafka) };
         plan.topology.gateway_programs = Some("released".into());
         assert_eq!(conflicts(&plan), ["--gateway-programs needs --services kafka"]);
-        let mut whole = plan.clone().with_gateway_faults();
+        let whole = plan.clone().with_gateway_faults();
         whole.check().unwrap();
         assert_eq!(whole.schedule, plan.schedule, "no fault is added to its calm beginning");
-        whole.schedule.windows.push(Window::new(0, 0, Fault::RestrictedCommits));
-        assert_eq!(conflicts(&whole).len(), 1);
     }
 
     #[test]

@@ -161,7 +161,8 @@ fn server() -> Result<String> {
     let output = Command::new(&path).arg("--version").output();
     let output = output.with_context(|| format!("starting {}", path.display()))?;
     ensure!(output.status.success(), "{} --version: {}", path.display(), output.status);
-    Ok(format!("{}, {}", path.display(), String::from_utf8_lossy(&output.stdout).trim()))
+    let version = String::from_utf8_lossy(&output.stdout);
+    Ok(format!("{}, {}", path.display(), version.lines().next().unwrap_or_default()))
 }
 
 fn preload(dir: &Path) -> Result<String> {

@@ -216,7 +216,7 @@ fn versions(world: &World) -> Result<serde_json::Value> {
     let output = world.rack.programs.command(Program::Node)?.arg("--version").output()?;
     let kernel = std::fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
     Ok(serde_json::json!({
-        "node": String::from_utf8_lossy(&output.stdout).trim(),
+        "node": String::from_utf8_lossy(&output.stdout).lines().next().unwrap_or_default(),
         "runner": env!("CARGO_PKG_VERSION"),
         "build": programs::build()?,
         "kernel": kernel.trim(),

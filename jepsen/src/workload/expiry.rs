@@ -66,9 +66,8 @@ impl State {
     async fn read(sdk: &Sdk) -> Result<Self> {
         let newest = Consistency::linearizable;
         let default_ms = match sdk.describe_log(EXPIRING, &newest()).await {
-            // The nodes are of a release without expiry.
+            // Faults can keep the writer from creating the table.
             Err(error) if error.kind() == ErrorKind::LogNotFound => return Ok(Self::default()),
-            Ok((log, _)) if log.table.is_none() => return Ok(Self::default()),
             described => described?.0.default_ttl_ms(),
         };
         let scanner = sdk.table(EXPIRING).scan().consistency(newest()).open().await?;

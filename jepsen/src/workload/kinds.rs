@@ -3,7 +3,7 @@
 use std::{path::PathBuf, time::Duration};
 
 use clap::{Args, ValueEnum};
-use serde::{Deserialize, Deserializer, Serialize};
+use serde::{Deserialize, Serialize};
 
 use super::{KEEPER, LATE, Mix, PIPE, QUEUE, RETRYING, SPREAD};
 use crate::{
@@ -16,7 +16,6 @@ use crate::{
 pub struct Clients {
     /// What clients do, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',', default_value = "mixed")]
-    #[serde(deserialize_with = "one_or_many")]
     pub workload: Vec<Workload>,
     /// Test an SDK: clients append and read through it.
     #[arg(long, value_enum, conflicts_with = "workload")]
@@ -40,13 +39,6 @@ pub struct Clients {
     #[arg(long, default_value_t = 0, value_name = "COUNT", conflicts_with = "sdk")]
     #[serde(default)]
     pub large_records: u8,
-}
-
-/// Runs of version 0.8.0 and earlier have stored a single workload.
-fn one_or_many<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<Workload>, D::Error> {
-    let value = serde_json::Value::deserialize(from)?;
-    let list = if value.is_array() { value } else { vec![value].into() };
-    serde_json::from_value(list).map_err(serde::de::Error::custom)
 }
 
 impl Clients {

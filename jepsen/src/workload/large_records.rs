@@ -57,8 +57,8 @@ impl Client {
         }
     }
 
-    /// Returns whether a record of this size was acknowledged. It tries again only after a refusal, which is also what
-    /// a group below format level 15 answers, so that a run stores a bounded amount.
+    /// Returns whether a record of this size was acknowledged. It tries again only after a refusal, so that a run
+    /// stores a bounded amount.
     async fn append_large(&mut self, process: Process, bytes: usize) -> bool {
         while !self.stopped() {
             let records = self.recorder.fresh_records(1);

@@ -23,7 +23,7 @@ pub enum Program {
 }
 
 impl Program {
-    /// Its path in the folder of another release.
+    /// Its path in the folder of the last release.
     pub fn in_folder(self, folder: &Path) -> Result<PathBuf> {
         let path = folder.join(match self {
             Self::Node => "quorate-node",
@@ -53,7 +53,7 @@ pub struct Planted {
 #[derive(Clone, Debug, Default)]
 pub struct Programs {
     pub planted: Option<Planted>,
-    /// The folder of another release, whose programs replace those of this build.
+    /// The folder of the last release, whose programs replace those of this build.
     pub folder: Option<PathBuf>,
     /// Variables for every command.
     pub environment: Environment,

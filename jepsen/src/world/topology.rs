@@ -76,13 +76,13 @@ pub struct Topology {
     /// libfaketime).
     #[arg(long)]
     pub past: bool,
-    /// A folder with quorate and quorate-node of an earlier release, which write that data.
+    /// A folder with quorate and quorate-node of the last release, which write that data.
     #[arg(long, value_name = "FOLDER")]
     pub past_programs: Option<PathBuf>,
     /// Services, separated by commas.
     #[arg(long, value_enum, value_delimiter = ',')]
     pub services: Vec<Service>,
-    /// A folder with quorate of an earlier release, which runs the first Kafka gateway of each site.
+    /// A folder with quorate of the last release, which runs the first Kafka gateway of each site.
     #[arg(long, value_name = "FOLDER")]
     pub gateway_programs: Option<PathBuf>,
     /// The Kafka gateways accept transactions.

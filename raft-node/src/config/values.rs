@@ -212,14 +212,8 @@ pub fn is_name(text: &str) -> bool {
     text.len() <= 253 && text.split('.').all(is_label)
 }
 
-#[cfg(feature = "archive")]
 fn archive_url(text: &str) -> Result<(), String> {
     quorate_archive::Store::check(text).map_err(|error| error.to_string())
-}
-
-#[cfg(not(feature = "archive"))]
-fn archive_url(_: &str) -> Result<(), String> {
-    Err("this build can't read archives".to_owned())
 }
 
 fn is_http_url(text: &str) -> bool {

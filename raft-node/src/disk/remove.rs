@@ -19,6 +19,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use quorate_state_machine::simulation;
+
 /// Bytes freed in one step. With a quarter of it, a removal takes twice as long; with four times as
 /// much, the log's writes are delayed ten times as long (docs/adr/0015).
 const STEP: u64 = 8 << 20;
@@ -39,7 +41,7 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(1);
 /// for their other users.
 pub fn directory(path: PathBuf) {
     // Simulations must be deterministic, so they can't use another thread.
-    if cfg!(feature = "simulation") {
+    if simulation::is_on() {
         return at_once(&path);
     }
     static QUEUE: OnceLock<Sender<PathBuf>> = OnceLock::new();

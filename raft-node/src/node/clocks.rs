@@ -4,6 +4,7 @@
 use std::{sync::Weak, time::Duration};
 
 use quorate_proto::time::{ANSWER_WITHIN, TOLERANCE_MS};
+use quorate_state_machine::simulation;
 
 use crate::{api::context::Context, clock::Clock, runtime};
 
@@ -28,7 +29,7 @@ pub(super) async fn compare(context: Weak<Context>) {
         }
         drop(context);
         // The nodes of a simulation share a process, and have no TLS.
-        if !cfg!(feature = "simulation") {
+        if !simulation::is_on() {
             let correction_ms = clock.wall_ms().wrapping_sub(clock.own_ms()).cast_signed();
             let is_wrong = correction_ms.unsigned_abs() > TOLERANCE_MS;
             quorate_tls::clock::correct_by(if is_wrong { correction_ms / 1000 } else { 0 });

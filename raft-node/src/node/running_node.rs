@@ -344,7 +344,6 @@ pub(super) fn peer_addresses(config: &Config, groups: &[Group], node: NodeId) ->
 }
 
 /// The archive that the settings name. The node does not wait for it.
-#[cfg(feature = "archive")]
 pub(super) fn archive(
     config: &Config,
     identity: &NodeIdentity,
@@ -355,11 +354,6 @@ pub(super) fn archive(
     let cold = archive.clone();
     edge.spawn(async move { cold.warm_up().await });
     Some(archive)
-}
-
-#[cfg(not(feature = "archive"))]
-pub(super) fn archive(_: &Config, _: &NodeIdentity, _: &Edge) -> Option<Arc<dyn Archive>> {
-    None
 }
 
 pub(super) fn settings(

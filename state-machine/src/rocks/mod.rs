@@ -46,13 +46,13 @@ use self::{
     view::{Cached, ForApply, Live, MetDamage},
 };
 pub use self::{error::StoreError, options::StoreOptions, view::Frozen};
-pub use crate::store::Compression;
+pub use crate::store::{Compression, ReadView};
 use crate::{
     apply::{self, ApplyItem},
     keys,
     outcome::Outcome,
     read::Reader,
-    store::{Logged, Pointer, SegmentFiles},
+    store::{self, Logged, Pointer, SegmentFiles},
     types::{Incarnation, LogPoint},
     view::{View, ViewError, Write, Writes},
 };
@@ -63,9 +63,6 @@ const WRITE_OVERHEAD_BYTES: usize = 16;
 /// A write takes no further entry once it has this many bytes of copied rows. A replica that catches up
 /// gets thousands of small entries at once, and each may copy a large row.
 const MAX_COPIED_BYTES: usize = 8 << 20;
-
-/// Reads of a frozen state.
-pub type ReadView = Reader<Frozen>;
 
 /// Something to keep while a store is read, such as a lease on its directory.
 type Guard = Arc<dyn Any + Send + Sync>;
@@ -362,7 +359,7 @@ impl Store {
 
     /// A view of the current state. Later writes don't change it.
     pub fn view(&self) -> Result<ReadView, StoreError> {
-        Reader::new(self.frozen()).map_err(error::view(&self.dir))
+        Reader::new(store::Frozen::Rocks(self.frozen())).map_err(error::view(&self.dir))
     }
 
     fn frozen(&self) -> Frozen {

@@ -6,6 +6,7 @@ use super::{ReadView, Store, StoreError, error, view::Live};
 use crate::{
     keys::Key,
     read::{LogRange, Reader, StoredRow},
+    store::Frozen,
     view::ViewError,
 };
 
@@ -45,7 +46,7 @@ impl Store {
     /// A view whose scans also show damaged blocks. It is only for [`Reader::rescue`] and
     /// [`Reader::fingerprint`].
     pub fn unverified_view(&self) -> Result<ReadView, StoreError> {
-        Reader::new(self.frozen().unverified()).map_err(error::view(&self.dir))
+        Reader::new(Frozen::Rocks(self.frozen().unverified())).map_err(error::view(&self.dir))
     }
 
     /// Adds rows to a new store. It has to be flushed and opened again before it applies entries.

@@ -1,21 +1,22 @@
-//! The store of a group's state that a node uses: RocksDB, or (without the feature `rocksdb`) one
-//! file with an image of the whole state. Both have the same functions.
+//! The store of a group's state that a node uses: RocksDB, or in a simulation one file with an
+//! image of the whole state.
 
 mod disk_waits;
+mod dispatch;
 pub(crate) mod error;
+mod frozen;
 mod pointer;
 pub(crate) mod segment_files;
 
 pub use self::{
     disk_waits::DiskWaits,
+    dispatch::Store,
     error::{StoreError, is_disk_full, reports_full_disk},
+    frozen::{Frozen, ReadView},
     pointer::{LogSegment, Logged, MIN_BULK_BYTES, MIN_POINTED_BYTES, Pointer, SEGMENT_SUFFIX},
     segment_files::{SegmentFiles, segment_named},
 };
-#[cfg(not(feature = "rocksdb"))]
-pub use crate::image::{ReadView, Store, StoreOptions};
-#[cfg(feature = "rocksdb")]
-pub use crate::rocks::{ReadView, Store, StoreOptions};
+pub use crate::rocks::StoreOptions;
 
 /// Version of the store's format, which is in its first row.
 pub(crate) const FORMAT: u8 = 1;

@@ -214,13 +214,6 @@ impl Cluster {
             return Ok(());
         }
         host.rate_ppm = self.rates.get(&id).copied().unwrap_or(0);
-        // Some nodes run the first release until they are started again, so that some clusters have two
-        // builds. Principals need a level that the first release does not have.
-        let older = self.seed.fork(&format!("build-{id}")).one_in(3)
-            && !self.shape.principals
-            && !self.shape.pipes
-            && self.shape.added_groups() == 0;
-        host.first_release = older && life == 1 && id <= self.shape.nodes;
         self.hosts.insert(id, host);
         let setup = Setup {
             id,

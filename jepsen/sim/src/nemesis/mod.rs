@@ -14,7 +14,7 @@ use quorate_state_machine::{
 use crate::{
     cluster::{self, Cluster},
     disk, host,
-    node::Node,
+    node::{self, Node},
     operator::{self, Job},
     record,
     schedule::{Fault, Planned, Who, YEAR_MS},
@@ -58,7 +58,7 @@ fn others_than(id: HostId) -> impl Iterator<Item = HostId> {
 /// Turns flipped reads on or off. A restart of the process turns them off.
 fn flip_reads(id: HostId, flipped: bool) {
     if let Some(node) = cluster::node(id) {
-        node.groups().iter().for_each(|group| group.store().flip_reads(flipped));
+        node.groups().iter().for_each(|group| node::image(&group.store()).flip_reads(flipped));
     }
 }
 
@@ -325,10 +325,10 @@ impl Nemesis {
             }
             Fault::WallClock { who, ms } => {
                 let id = Self::who(*who)?;
-                // Before a group has its own clock, it trusts the wall clock: see docs/reference/mixed-versions.md.
+                // A new group trusts the wall clock until its level is raised.
                 let has_clocks = |node: Rc<Node>| {
                     let mut groups = node.groups().into_iter();
-                    groups.all(|group| group.state().level() >= FormatLevel::PRODUCERS)
+                    groups.all(|group| group.state().level() >= FormatLevel::FLOOR)
                 };
                 if ms.abs() >= YEAR_MS && !cluster::node(id).is_some_and(has_clocks) {
                     return None;

@@ -10,6 +10,7 @@ use quorate_jepsen_core::{
 };
 use quorate_mirror::{Limits, Loss, LostLog, Mirror, Sink, Timing};
 use quorate_raft_node::runtime;
+#[cfg(feature = "planted")]
 use quorate_state_machine::planted;
 
 use super::{ORDER, Order, WRITING, ordered, problem, transport::client, verdict, writing};
@@ -51,8 +52,13 @@ fn link(me: HostId, here: u64, other: u64) -> Mirror {
     let link = Mirror::new(name, client(me, here), client(me, other));
     let timing = Timing { takeover: Duration::from_millis(600), ..Timing::default() };
     let link = link.with_timing(timing).on_event(move |event| problem(me, event.to_string()));
-    let faults = ["open_before_seal", "cursors_travel_separately"];
-    faults.into_iter().filter(|fault| planted::is(fault)).fold(link, Mirror::with_fault)
+    #[cfg(feature = "planted")]
+    for fault in ["open_before_seal", "cursors_travel_separately"] {
+        if planted::is(fault) {
+            return link.with_fault(fault);
+        }
+    }
+    link
 }
 
 async fn mirror(me: HostId) {
@@ -145,10 +151,13 @@ pub(super) fn has_undelivered() -> bool {
 
 /// Stages records until the clients stop, and then waits for their delivery.
 async fn stage(dir: PathBuf) {
-    const FAULT: &str = "outbox_relies_on_producer";
     let [log, ..] = workload::logs_of(0);
     let outbox = client(OUTBOX, 0).outbox(dir.join("outbox"), &log).simulated();
-    let outbox = if planted::is(FAULT) { outbox.planted(FAULT) } else { outbox };
+    #[cfg(feature = "planted")]
+    let outbox = {
+        let fault = "outbox_relies_on_producer";
+        if planted::is(fault) { outbox.planted(fault) } else { outbox }
+    };
     let outbox = outbox.open().await.expect("an outbox opens after a crash");
     // Before the clients begin, the sites must agree once.
     while workload::at_work() == 0 && !workload::stopped() {

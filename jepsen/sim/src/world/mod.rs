@@ -18,6 +18,7 @@ use conn::Conn;
 pub use conn::{ConnId, Rejection, close, lost_host, on_break, open, rejection, reset, send};
 pub use delivery::deliver;
 use quorate_jepsen_core::{ids::Moment, seed::Seed};
+use quorate_state_machine::simulation;
 
 use crate::trace::Trace;
 
@@ -128,8 +129,9 @@ fn with<T>(f: impl FnOnce(&mut World) -> T) -> T {
     WORLD.with_borrow_mut(|world| f(world.as_mut().expect("the run's thread has a world")))
 }
 
-/// Creates the world of this thread.
+/// Creates the world of this thread, and makes the nodes on it simulated ones.
 pub fn begin(seed: &Seed, trace: Trace) {
+    simulation::switch_on();
     let world = World {
         tick: 0,
         moments: 0,

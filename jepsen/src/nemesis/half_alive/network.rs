@@ -26,9 +26,6 @@ use crate::{
 /// Long enough for leases to expire, so that leaders have to regain them over the longer route.
 const REROUTING: Duration = Duration::from_millis(1_500);
 
-/// Below this format level, a node may run a release that tests no links before a drain.
-const TESTS_LINKS_FROM_LEVEL: u32 = 15;
-
 /// How a port is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -139,8 +136,7 @@ pub async fn separate_followers(
 async fn check_drain_is_refused(strike: &Strike<'_>, node: Node, apart: [Node; 2]) -> Result<()> {
     let is_needed = |view: &View| {
         let voters = view.voters(strike.group);
-        let tests_links = view.newest(0).is_some_and(|first| first.level >= TESTS_LINKS_FROM_LEVEL);
-        tests_links && voters.contains(&node) && apart.iter().all(|end| voters.contains(end))
+        voters.contains(&node) && apart.iter().all(|end| voters.contains(end))
     };
     let site = &strike.site;
     if !is_needed(&site.view().await) {

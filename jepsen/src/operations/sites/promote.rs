@@ -109,9 +109,7 @@ async fn until_bounded(context: &Context<'_>, source: usize, max_loss_ms: u64) -
     let is_bounded = async || {
         let view = context.world.site(source).view().await;
         let rows = view.statuses.values().flat_map(|status| &status.links);
-        // Below format level 15, a promotion turns the bound off.
-        let suspended = rows.filter(|row| row.name == LINK && row.suspended_max_loss_ms.is_some());
-        let mut bounds = suspended.map(|row| row.max_loss_ms);
+        let mut bounds = rows.filter(|row| row.name == LINK).map(|row| row.max_loss_ms);
         ensure!(bounds.all(|ms| ms == max_loss_ms), "--max-loss doesn't apply");
         Ok(())
     };

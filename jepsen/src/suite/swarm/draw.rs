@@ -163,7 +163,7 @@ fn choice(plan: &Plan, operation: Option<Operation>, kind: Kind, seed: &mut Seed
 }
 
 #[cfg(test)]
-mod tests {
+mod long_running {
     use super::*;
     use crate::suite::swarm::grid::Grid;
 

@@ -89,7 +89,6 @@ impl TransactionsLoad {
             groups: cast.groups,
             dir: world.dir.clone(),
             recorder: world.recorder.clone(),
-            has_released_gateway: world.topology.gateway_programs.is_some(),
             evidence: Default::default(),
             last_error: Default::default(),
             is_ending: Default::default(),

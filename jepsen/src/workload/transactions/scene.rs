@@ -54,8 +54,6 @@ pub(super) struct Scene {
     /// The run's folder.
     pub dir: PathBuf,
     pub recorder: Recorder,
-    /// A gateway of 0.9.0 asks for repetitions, and aborts transactions at a rebalance.
-    pub has_released_gateway: bool,
     pub evidence: Mutex<Evidence>,
     /// Errors are normal during a fault, but the last one may explain a stall.
     pub last_error: Mutex<String>,

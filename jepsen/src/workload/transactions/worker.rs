@@ -162,7 +162,6 @@ impl Worker {
         let recorder = &self.scene.recorder;
         if let Some(finding) = failure.and_then(|failure| calm::judge(&self.id(), failure))
             && recorder.is_calm_since(self.born)
-            && !self.scene.has_released_gateway
         {
             recorder.found(&finding);
         }

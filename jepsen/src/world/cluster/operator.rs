@@ -120,7 +120,10 @@ impl Cluster {
 
     /// A client of the SDK, as the administrator.
     pub fn client(&self) -> Result<Client> {
-        let mut builder = Client::builder().endpoints(self.urls());
+        // The last release's nodes can write a past.
+        let is_released = self.rack.programs.folder.is_some();
+        let mut builder =
+            Client::builder().endpoints(self.urls()).allow_previous_release(is_released);
         if self.is_secured() {
             builder = builder.ca_file(self.own("ca.pem"));
             builder =

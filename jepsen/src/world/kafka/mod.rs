@@ -187,7 +187,7 @@ impl Gateways {
         self.until_answering().await
     }
 
-    /// `release` is the folder of another release's programs.
+    /// `release` is the folder of the last release's programs.
     fn command(
         &self,
         id: u32,
@@ -207,7 +207,6 @@ impl Gateways {
         command.args(["--kafka-session-timeout", "6s"]);
         command.env("QUORATE_PROFILE", &profiles[0]);
         if self.site.settings.has_zones {
-            // Released gateways ignore the variable, but would refuse the option.
             command.env("QUORATE_ZONE", ZONES[(id as usize - 1) % ZONES.len()]);
         }
         for other in &profiles[1..] {

@@ -101,7 +101,7 @@ impl Replica {
         let options = StoreOptions::default().without_compactions();
         let store = Store::open(&dir.path().join("state"), &options).unwrap();
         let mut replica = Self { store, model: Memory::new(), entries: Vec::new(), dir };
-        let raise = RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".into() };
+        let raise = RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".into() };
         replica.run(&[Command::RaiseLevel(raise)]);
         replica.run(&(0..logs).map(create).collect::<Vec<_>>());
         replica

@@ -214,7 +214,7 @@ fn a_log_that_a_split_has_released_keeps_no_segment() {
     let mut group = node.group("state");
     node.fill(&mut group, "ab");
     node.roll();
-    node.run(&mut group, &[raise(FormatLevel::SPLITS)]);
+    node.run(&mut group, &[raise(FormatLevel::V0_8)]);
     for step in [
         SplitStep::Announce { force: true, heir: 1 },
         SplitStep::Divide(LogIndex(group.index + 1)),
@@ -444,7 +444,7 @@ proptest! {
                     commands.push(trim(log, end.0.saturating_sub(kept)));
                 }
                 Step::Recreate(log) => commands.extend([delete(log), create(log)]),
-                Step::Raise => commands.push(raise(FormatLevel::SERVICE)),
+                Step::Raise => commands.push(raise(FormatLevel::V0_10)),
                 Step::DeleteTrimmed => {
                     group.store.expedite_reclaim();
                     group.store.reclaim().unwrap();

@@ -123,7 +123,7 @@ impl Shape {
     /// The plan of a run; its seed is still to be set.
     ///
     /// # Errors
-    /// The theme or the mutant is unknown.
+    /// The theme or the mutant is unknown, or this build has no mutants.
     pub fn plan(&self) -> anyhow::Result<Plan> {
         let mutant = match &self.mutant {
             Some(name) => Some(named(name)?.name),
@@ -177,11 +177,22 @@ impl Shape {
     }
 }
 
+/// Fails if this build has no mutants.
+pub fn need_mutants() -> anyhow::Result<()> {
+    anyhow::ensure!(
+        mutants::ARE_BUILT,
+        "this build has no planted faults: run the same command with jepsen/sim.sh, which builds \
+         them with the feature `planted`"
+    );
+    Ok(())
+}
+
 /// The mutant of that name.
 ///
 /// # Errors
-/// There is none; the message lists all.
+/// This build has no mutants, or none of that name; then the message lists all.
 pub fn named(name: &str) -> anyhow::Result<&'static Mutant> {
+    need_mutants()?;
     Mutant::named(name).ok_or_else(|| {
         let all: Vec<_> = mutants::ALL.iter().map(|mutant| mutant.name).collect();
         anyhow::anyhow!("no mutant is named {name:?}; there are: {}", all.join(", "))

@@ -6,20 +6,21 @@ use quorate_jepsen_core::check::Verdict;
 use quorate_sim::mutants::{self, Mutant};
 
 use crate::{
-    args::{Shape, named},
+    args::{Shape, named, need_mutants},
     report::report,
 };
 
 /// Plants one fault after the other. Each must be caught, and the same seeds must be valid without it.
 ///
 /// # Errors
-/// There is no such mutant or theme.
+/// There is no such mutant or theme, or this build has no mutants.
 pub fn catch_all(
     only: Option<&str>,
     seeds: u64,
     from: u64,
     shape: &Shape,
 ) -> anyhow::Result<Verdict> {
+    need_mutants()?;
     let wanted: Vec<&Mutant> = match only {
         Some(name) => vec![named(name)?],
         None => mutants::ALL.iter().collect(),

@@ -181,7 +181,8 @@ impl Host {
             &[&path],
             &mut "".as_bytes(),
         );
-        version.map_err(|why| match why {
+        let first_line = |text: String| text.lines().next().unwrap_or_default().to_owned();
+        version.map(first_line).map_err(|why| match why {
             Why::Failed { message, .. } => Why::of_program(&self.base, &message),
             why => why,
         })

@@ -56,7 +56,6 @@ async fn read(file: &Path, decode: fn(&Path) -> std::io::Result<String>) -> Resu
     text.map_err(|why| format!("{} can't be read: {why}", file.display()))
 }
 
-#[cfg(feature = "https")]
 mod http {
     use std::{error::Error, time::Duration};
 
@@ -130,12 +129,5 @@ mod http {
     fn causes(error: &(dyn Error + 'static)) -> String {
         let chain = std::iter::successors(Some(error), |&error| error.source());
         chain.map(ToString::to_string).collect::<Vec<_>>().join(": ")
-    }
-}
-
-#[cfg(not(feature = "https"))]
-mod http {
-    pub(super) async fn get(_: &super::IssuerSettings, url: &str) -> Result<String, String> {
-        Err(format!("this build has no HTTP client for {url}"))
     }
 }

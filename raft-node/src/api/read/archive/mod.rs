@@ -10,7 +10,6 @@
 //! Headers state the local start offset, as for any other read.
 mod fetch;
 mod serve;
-#[cfg(feature = "archive")]
 mod store;
 
 use std::time::Duration;
@@ -26,7 +25,6 @@ use tokio::sync::oneshot;
 use self::fetch::Fetched;
 pub use self::fetch::{Archive, ArchiveReads, Batches};
 pub(super) use self::serve::read;
-#[cfg(feature = "archive")]
 pub use self::store::StoredArchive;
 use super::{LogQuery, beginning::first_local, cursor::Cursor, source::Source, view_of_log};
 use crate::{

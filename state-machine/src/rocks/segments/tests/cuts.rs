@@ -82,7 +82,7 @@ pub(super) fn send(node: &mut Node, group: &mut Group, update: LogUpdate) {
 
 /// Makes log `a` a copy, cuts it at `at`, and appends one large batch.
 fn rejoin(node: &mut Node, group: &mut Group, at: u64) {
-    node.run(group, &[raise(FormatLevel::SAFEGUARDS)]);
+    node.run(group, &[raise(FormatLevel::V0_9)]);
     seal(node, group);
     let mut update = update(group);
     update.reshape.cut_at = Some(Offset(at));

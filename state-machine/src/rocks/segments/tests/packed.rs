@@ -23,7 +23,7 @@ fn packed(seed: u8) -> Command {
 fn small_packed_batches_stay_in_their_segment_and_count_with_their_stored_size() {
     let mut node = Node::new();
     let mut group = node.group("g");
-    let raise = RaiseLevel { level: FormatLevel::SAFEGUARDS, version: "0.9.0".to_owned() };
+    let raise = RaiseLevel { level: FormatLevel::V0_9, version: "0.9.0".to_owned() };
     node.run(&mut group, &[raise.into()]);
     node.run(&mut group, &(0..10).map(packed).collect::<Vec<_>>());
     assert_eq!(group.store.segment_bytes().unwrap()[&1], 10 * PACKED as u64);

@@ -32,7 +32,7 @@ fn trimmed(node: &mut Node, level: FormatLevel) -> Group {
 
 /// Log `a` starts at the sixth batch of its second segment. The first segment is gone, but not the rows that point into it.
 fn with_dangling_pointers(node: &mut Node) -> Group {
-    let mut group = group_at(node, FormatLevel::SERVICE);
+    let mut group = group_at(node, FormatLevel::V0_10);
     node.fill(&mut group, &"a".repeat(21));
     node.run(&mut group, &[trim("a", 15)]);
     group.store.sweep(Load::Busy, 0).unwrap();
@@ -85,7 +85,7 @@ fn lower_start(node: &mut Node, group: &mut Group) {
 #[test]
 fn a_trim_deletes_no_batch_until_the_bulk_deletion() {
     let mut node = Node::new();
-    let group = trimmed(&mut node, FormatLevel::SERVICE);
+    let group = trimmed(&mut node, FormatLevel::V0_10);
     group.store.reclaim().unwrap();
     assert_eq!(stored(&group.store).len(), 10, "so few are not worth a compaction");
     group.assert_whole();
@@ -97,14 +97,14 @@ fn a_trim_deletes_no_batch_until_the_bulk_deletion() {
 #[test]
 fn a_state_that_an_older_build_may_get_has_no_trimmed_batch() {
     let mut node = Node::new();
-    let group = trimmed(&mut node, FormatLevel::SAFEGUARDS);
+    let group = trimmed(&mut node, FormatLevel::V0_9);
     assert_eq!(stored(&group.store), [7, 8, 9]);
 }
 
 #[test]
 fn a_full_disk_deletes_them_at_once_and_a_busy_store_when_they_add_up() {
     let mut node = Node::new();
-    let mut group = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut group = trimmed(&mut node, FormatLevel::V0_10);
     group.store.reclaim_all(u64::MAX, false).unwrap();
     node.run(&mut group, &[trim("a", 8)]);
     group.store.reclaim_all(u64::MAX, false).unwrap();
@@ -121,7 +121,7 @@ fn a_full_disk_deletes_them_at_once_and_a_busy_store_when_they_add_up() {
 #[test]
 fn the_batch_that_holds_the_start_stays() {
     let mut node = Node::new();
-    let mut group = group_at(&mut node, FormatLevel::SERVICE);
+    let mut group = group_at(&mut node, FormatLevel::V0_10);
     let Command::Append(mut parts) = append("a", 0, SMALL) else { unreachable!() };
     let records = [b"x", b"y"].map(|value| RecordRef { value, ..RecordRef::default() });
     parts[0].batch = Batch::validate(encode(records), None).unwrap();
@@ -135,7 +135,7 @@ fn the_batch_that_holds_the_start_stays() {
 #[test]
 fn an_open_view_still_reads_what_is_deleted() {
     let mut node = Node::new();
-    let mut group = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut group = trimmed(&mut node, FormatLevel::V0_10);
     let view = group.store.view().unwrap();
     let before = content(&view).unwrap();
     node.run(&mut group, &[trim("a", 10)]);
@@ -147,7 +147,7 @@ fn an_open_view_still_reads_what_is_deleted() {
 #[test]
 fn a_crash_never_leaves_the_deletion_without_its_trim() {
     let mut node = Node::new();
-    let mut group = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut group = trimmed(&mut node, FormatLevel::V0_10);
     group.store.flush().unwrap();
     let mut history = vec![group.model.clone(); group.index as usize + 1];
     node.run(&mut group, &[trim("a", 9)]);
@@ -162,7 +162,7 @@ fn a_crash_never_leaves_the_deletion_without_its_trim() {
 #[test]
 fn a_store_finds_them_after_a_restart() {
     let mut node = Node::new();
-    let mut group = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut group = trimmed(&mut node, FormatLevel::V0_10);
     drop(group.store);
     group.store = Store::open(&group.dir, &node.options).unwrap().into();
     assert_eq!(stored(&group.store).len(), 10);
@@ -174,7 +174,7 @@ fn a_store_finds_them_after_a_restart() {
 #[test]
 fn a_lowered_start_uncovers_no_trimmed_batch() {
     let mut node = Node::new();
-    let mut group = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut group = trimmed(&mut node, FormatLevel::V0_10);
     lower_start(&mut node, &mut group);
     assert_eq!(stored(&group.store), Vec::from_iter(2..10));
     group.assert_whole();
@@ -183,7 +183,7 @@ fn a_lowered_start_uncovers_no_trimmed_batch() {
 #[test]
 fn a_deletion_spares_a_log_whose_start_is_lowered_meanwhile() {
     let mut node = Node::new();
-    let mut group = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut group = trimmed(&mut node, FormatLevel::V0_10);
     group.store.expedite_reclaim();
     let plan = group.store.plan_round(Load::Busy).unwrap();
     lower_start(&mut node, &mut group);
@@ -212,7 +212,7 @@ fn reads_of(state: &Reader<impl View>, key: BatchKey) -> Vec<String> {
 #[test]
 fn no_read_finds_a_trimmed_batch() {
     let mut nodes = [Node::new(), Node::new()];
-    let small = trimmed(&mut nodes[0], FormatLevel::SERVICE);
+    let small = trimmed(&mut nodes[0], FormatLevel::V0_10);
     for group in [small, with_dangling_pointers(&mut nodes[1])] {
         let view = group.store.view().unwrap();
         let model = group.model.reader().unwrap();
@@ -252,7 +252,7 @@ fn a_sweep_copies_no_trimmed_batch() {
 fn a_damaged_blob_that_was_trimmed_is_never_copied() {
     let mut node = Node::new();
     node.options = StoreOptions::new(16 << 20, 1 << 20, Compression::Lz4);
-    let mut group = group_at(&mut node, FormatLevel::SERVICE);
+    let mut group = group_at(&mut node, FormatLevel::V0_10);
     node.fill(&mut group, "aa");
     let noise = |seed: u64| -> Command {
         let Command::Append(mut parts) = append("b", 0, SMALL) else { unreachable!() };
@@ -280,7 +280,7 @@ fn a_damaged_blob_that_was_trimmed_is_never_copied() {
 #[test]
 fn a_repair_brings_back_no_trimmed_batch() {
     let mut node = Node::new();
-    let mut group = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut group = trimmed(&mut node, FormatLevel::V0_10);
     let row = group.store.view().unwrap().row_at(log_a(&group), Offset(7)).unwrap().unwrap();
     node.run(&mut group, &[trim("a", 8)]);
     delete_trimmed(&group.store);
@@ -291,7 +291,7 @@ fn a_repair_brings_back_no_trimmed_batch() {
 #[test]
 fn both_groups_of_a_split_delete_them() {
     let mut node = Node::new();
-    let mut parent = trimmed(&mut node, FormatLevel::SERVICE);
+    let mut parent = trimmed(&mut node, FormatLevel::V0_10);
     let step = |modulus, step| -> Command { Split { group: GroupId(0), modulus, step }.into() };
     node.run(&mut parent, &[step(1, SplitStep::Announce { force: true, heir: 0 })]);
     let announced = LogIndex(parent.index);
@@ -310,7 +310,7 @@ fn both_groups_of_a_split_delete_them() {
 #[test]
 fn a_memtable_holds_a_bounded_number_of_range_deletions() {
     let mut node = Node::new();
-    let mut group = group_at(&mut node, FormatLevel::SAFEGUARDS);
+    let mut group = group_at(&mut node, FormatLevel::V0_9);
     for start in 1..1000 {
         node.run(&mut group, &[append("a", start, 1), trim("a", start)]);
     }
