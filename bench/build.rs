@@ -1,4 +1,4 @@
-//! Compiles the small part of etcd's protocol that `quorate bench etcd-*` speaks.
+//! Compiles the small part of etcd's protocol that `quorate-bench etcd-*` speaks.
 
 use std::error::Error;
 

@@ -9,7 +9,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 usage() {
   cat <<'TEXT'
 Usage: cluster/compare.sh [--only-kafka | --kafka-gateway | --kafka-typical | --no-kafka] [--only-debian]
-                          [options of `quorate bench compare`]
+                          [options of `quorate-bench compare`]
 
 Builds Quorate, finds or downloads etcd, NATS JetStream and Redis, starts three nodes of each on this
 machine and runs the same loads on all of them, in turns. Writes compare.json, compare.md and
@@ -35,7 +35,7 @@ A system without a program is left out.
 
 Environment:
   QUORATE_BUILD_PROFILE   cargo's profile [dist]; the reports name the profile that was measured
-  QUORATE_BIN_DIR         measure the quorate and quorate-node in this directory, and don't build them
+  QUORATE_BIN_DIR         use quorate, quorate-node and quorate-bench from this directory, and don't build them
 TEXT
 }
 
@@ -161,7 +161,7 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   "$ROOT/cluster/setup.sh"
   need_cargo
 fi
-build
+build -p quorate-bench
 good "$(quorate --version)"
 
 title "Other systems"
@@ -193,7 +193,7 @@ if [[ $others == yes ]]; then
   title "Measuring"
   QUORATE_COMPARE_COMMAND="QUORATE_BUILD_PROFILE=$(built_profile) $typed"
   export QUORATE_COMPARE_COMMAND
-  quorate bench compare --data "$RUN_DIR" --node "$BIN_DIR/quorate-node" "${options[@]}" "${arguments[@]}"
+  "$BIN_DIR/quorate-bench" compare --data "$RUN_DIR" --node "$BIN_DIR/quorate-node" "${options[@]}" "${arguments[@]}"
 fi
 if [[ $kafka == yes ]]; then
   title "Measuring against Kafka"

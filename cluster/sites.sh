@@ -7,7 +7,7 @@ source "$(dirname "${BASH_SOURCE[0]}")/lib.sh"
 (($# == 0)) || { echo "Usage: cluster/quickstart.sh --sites" >&2; exit 2; }
 
 # Each site is a cluster of one node. The ports are next to those of the other quick start, which may be running.
-# `quorate bench delay` listens on LINK_PORT, and forwards to the port 50 above it.
+# A relay listens on LINK_PORT, and forwards to the port 50 above it.
 LINK_PORT=$((BASE_PORT + 10))
 declare -A PORT=([eu]=$((LINK_PORT + 50)) [us]=$((LINK_PORT + 1)))
 ROUND_TRIP=100ms
@@ -35,7 +35,7 @@ check() { if "${@:2}"; then good "$1"; else bad "not true: $1"; correct=no; fi; 
 link_is_up() { quorate --endpoints "$LINK_PORT" --timeout 2s log list >/dev/null 2>&1; }
 
 connect() {
-  "$BIN_DIR/quorate" bench delay --base-port "$LINK_PORT" --nodes 1 --round-trip "$ROUND_TRIP" >>delay.log 2>&1 &
+  (exec -a quorate-relay "$BIN_DIR/quorate" "$LINK_PORT" 1 "$ROUND_TRIP") >>delay.log 2>&1 &
   link_pid=$!
   wait_for 30 link_is_up || die "eu can't be reached through port $LINK_PORT: $(tail -n 1 delay.log)"
 }
@@ -127,7 +127,7 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   need_cargo
 fi
 build
-good "$(quorate --version) in ${BIN_DIR#"$ROOT"/}"
+good "$(quorate --version | sed -n 1p) in ${BIN_DIR#"$ROOT"/}"
 
 BIN_DIR=$(cd "$BIN_DIR" && pwd -P)
 work=$(mktemp -d -t quorate-sites.XXXXXX)

@@ -4,6 +4,7 @@ set -euo pipefail
 # shellcheck source=cluster/lib.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../cluster/lib.sh"
 PACKAGES=$ROOT/deploy/packages
+PROGRAMS=(quorate quorate-node quorate-bench)
 PARTS=(debian tarball image chart)
 
 usage() {
@@ -13,7 +14,7 @@ Usage: deploy/package.sh [--bin-dir DIR] [--out DIR] [--fast] [PART...]
 Builds Quorate for production and makes its packages in target/packages. PART is debian, tarball, image or
 chart; without one, all are made.
 
-  --bin-dir DIR  pack quorate and quorate-node from this directory, instead of building them
+  --bin-dir DIR  pack quorate, quorate-node and quorate-bench from this directory, instead of building them
   --out DIR      put the packages there
   --fast         compress less, for tests
 
@@ -52,7 +53,7 @@ build_programs() {
   use_static_rocksdb
   title "Building (profile dist: it optimises everything as a whole, for many minutes)"
   (cd "$ROOT" && CXXSTDLIB_STATIC=1 with_progress \
-    cargo build --profile dist --locked -p quorate-raft-node -p quorate-cluster --bins)
+    cargo build --profile dist --locked -p quorate-raft-node -p quorate-cluster -p quorate-bench --bins)
   BIN_DIR=${CARGO_TARGET_DIR:-$ROOT/target}/dist
   ! needs libstdc++ || die "quorate-node needs the system's C++ library, which should be linked in"
 }
@@ -62,17 +63,21 @@ needs() { readelf -d "$BIN_DIR/quorate-node" | grep -F NEEDED | grep -F "[$1" >/
 
 # The oldest glibc that has all functions that the programs call.
 glibc() {
-  readelf -V "$BIN_DIR/quorate" "$BIN_DIR/quorate-node" | grep -oP 'Name: GLIBC_\K[0-9.]+' | sort -Vu | tail -n 1
+  readelf -V "${PROGRAMS[@]/#/"$BIN_DIR"/}" | grep -oP 'Name: GLIBC_\K[0-9.]+' | sort -Vu | tail -n 1
 }
 
 version() {
-  local cli node
-  [[ -x $BIN_DIR/quorate && -x $BIN_DIR/quorate-node ]] || die "$BIN_DIR lacks quorate or quorate-node"
+  local name node other
+  for name in "${PROGRAMS[@]}"; do
+    [[ -x $BIN_DIR/$name ]] || die "$BIN_DIR lacks $name"
+  done
   ! needs librocksdb || die "$BIN_DIR/quorate-node needs a prebuilt RocksDB, which packages don't contain" \
     "build it with QUORATE_PREBUILT=no, or unset QUORATE_BIN_DIR"
-  cli=$("$BIN_DIR/quorate" --version)
-  node=$("$BIN_DIR/quorate-node" --version)
-  [[ ${cli#* } == "${node#* }" ]] || die "$BIN_DIR has programs of two builds: $cli, $node" "build both anew"
+  node=$("$BIN_DIR/quorate-node" --version | sed -n 1p)
+  for name in "${PROGRAMS[@]}"; do
+    other=$("$BIN_DIR/$name" --version | sed -n 1p)
+    [[ ${other#* } == "${node#* }" ]] || die "$BIN_DIR has programs of two builds: $other, $node" "build them all anew"
+  done
   cut -d ' ' -f 2 <<<"$node"
 }
 
@@ -80,7 +85,7 @@ version() {
 stage_programs() {
   local name
   mkdir "$stage/bin"
-  for name in quorate quorate-node; do
+  for name in "${PROGRAMS[@]}"; do
     strip --strip-debug -o "$stage/bin/$name" "$BIN_DIR/$name"
     chmod 755 "$stage/bin/$name"
   done
@@ -90,7 +95,7 @@ stage_licences() {
   need_cargo
   apt_install python3:python3 || die "collecting the licence texts needs python3" "sudo apt-get install python3"
   install -Dm644 -t "$stage/licences" "$ROOT/LICENSE"
-  "$ROOT/deploy/licences/texts.py" "$ROOT/Cargo.toml" quorate-raft-node quorate-cluster \
+  "$ROOT/deploy/licences/texts.py" "$ROOT/Cargo.toml" quorate-raft-node quorate-cluster quorate-bench \
     >"$stage/licences/LICENSES-THIRD-PARTY.txt"
 }
 
@@ -124,7 +129,7 @@ make_debian() {
   local root=$stage/debian/quorate
   completions "$root/usr/share"
   manual_pages "$root/usr/share"
-  install -D "$stage/bin/quorate" "$root/usr/bin/quorate"
+  install -Dt "$root/usr/bin" "$stage/bin/quorate" "$stage/bin/quorate-bench"
   install -D "$ROOT/deploy/systemd/quorate-unit" "$root/usr/bin/quorate-unit"
   debian_unit "$root" quorate-credentials.service
   debian_unit "$root" quorate-gateway.service

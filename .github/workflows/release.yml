@@ -35,6 +35,7 @@ jobs:
         run: |
           tar -C /usr/local --strip-components 1 -xzf target/packages/quorate-*-linux-*.tar.gz
           quorate dev -- quorate log create orders
+          quorate dev -- quorate-bench append --count 100
       - uses: actions/upload-artifact@v4
         with:
           name: packages

@@ -1,4 +1,4 @@
-//! `quorate bench append`.
+//! `quorate-bench append`.
 
 use bytes::Bytes;
 use futures::future::LocalBoxFuture;

@@ -1,4 +1,4 @@
-//! Commands of this program, each as a process of its own.
+//! Commands of `quorate`, each as a process of its own.
 
 use std::{
     path::PathBuf,
@@ -14,11 +14,11 @@ use crate::local_cluster::Cluster;
 /// How often a command is checked. Its times are late by up to this much.
 pub const CHECK_EVERY: Duration = Duration::from_millis(10);
 
-/// This program, without the user's profile.
+/// The `quorate` next to this program, without the user's profile.
 pub fn quorate(words: &[&str]) -> Result<Command, Failure> {
-    let this = std::env::current_exe();
-    let this = this.map_err(|e| Failure::refused(format!("can't find this program: {e}")))?;
-    let mut command = program::command(this);
+    let found = program::sibling("quorate", "cargo build --release -p quorate-cluster");
+    let path = found.map_err(|e| Failure::refused(e.to_string()))?;
+    let mut command = program::command(path);
     command.args(words).args(["--profile", "/dev/null", "--output", "json"]);
     Ok(command)
 }

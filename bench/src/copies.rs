@@ -1,4 +1,4 @@
-//! `quorate bench copies`: an append at each write level, followed by a read at each read level that finds it.
+//! `quorate-bench copies`: an append at each write level, followed by a read at each read level that finds it.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! `quorate bench cost`: the processor time and the disk writes that an append costs.
+//! `quorate-bench cost`: the processor time and the disk writes that an append costs.
 //!
 //! The kernel counts the bytes that each thread writes (through the page cache: the pages that it makes
 //! dirty), and the nodes' threads are named after their work. The flushes and compactions after the

@@ -1,4 +1,4 @@
-//! `quorate bench disk`: appends to a file and syncs it. No durable acknowledgement on this machine can
+//! `quorate-bench disk`: appends to a file and syncs it. No durable acknowledgement on this machine can
 //! be faster.
 
 use std::{

@@ -1,5 +1,5 @@
-//! `quorate bench etcd-put` and `etcd-range`: the same loads for etcd, through its v3 API. Also etcd's
-//! side of `quorate bench table`.
+//! `quorate-bench etcd-put` and `etcd-range`: the same loads for etcd, through its v3 API. Also etcd's
+//! side of `quorate-bench table`.
 
 use std::ops::Range;
 
@@ -30,7 +30,7 @@ mod pb {
 /// Unanswered puts while storing the keys that `etcd-range` reads.
 const FILL_AT_ONCE: usize = 256;
 
-/// `quorate bench etcd-put`.
+/// `quorate-bench etcd-put`.
 ///
 /// # Errors
 /// etcd can't be reached or keeps failing.
@@ -51,7 +51,7 @@ pub async fn put(plan: &Plan, load: &Load, keys: &Keys, output: Output) -> Resul
     Report::new(settings("etcd put", plan, keys), &measured).write(output)
 }
 
-/// `quorate bench etcd-range`.
+/// `quorate-bench etcd-range`.
 ///
 /// # Errors
 /// As [`put`].

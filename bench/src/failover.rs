@@ -1,4 +1,4 @@
-//! `quorate bench failover`: kills the leader again and again, and measures the longest time between two
+//! `quorate-bench failover`: kills the leader again and again, and measures the longest time between two
 //! acknowledgements around each kill.
 //!
 //! The load is the same open loop for all systems: each append is sent when it is due, whether or not

@@ -1,4 +1,4 @@
-//! `quorate bench fanout`: appends to a log that many clients follow, and to the same log without them,
+//! `quorate-bench fanout`: appends to a log that many clients follow, and to the same log without them,
 //! in turns.
 
 use std::{
@@ -183,7 +183,7 @@ async fn follow(
     from: u64,
     delivered: Arc<AtomicU64>,
 ) -> Failure {
-    let tail = client.tail(LOG).from_offset(from).at(&endpoint).patience(None);
+    let tail = client.tail(LOG).from_offset(from).at(&endpoint).resume_timeout(None);
     let mut tailer = match tail.open().await {
         Ok(tailer) => tailer,
         Err(e) => return e.into(),

@@ -1,4 +1,4 @@
-//! `quorate bench levels`: reads at each consistency level, from the leader and from a follower.
+//! `quorate-bench levels`: reads at each consistency level, from the leader and from a follower.
 
 use std::{collections::BTreeMap, time::Duration};
 

@@ -1,4 +1,4 @@
-//! `quorate bench overload`: sends more appends than the nodes can handle. Measures how many succeed and
+//! `quorate-bench overload`: sends more appends than the nodes can handle. Measures how many succeed and
 //! how fast, how the others are refused, and how much memory the nodes use.
 //!
 //! 1. Finds the peak rate, with clients that wait for their answers.

@@ -13,7 +13,7 @@ use super::{args::LocalClusterArgs, local_cluster::node_program};
 pub struct Profiles {
     /// Of this program, which generates the load.
     profile: &'static str,
-    /// Of the nodes; `None` for other systems, and for releases that don't report it.
+    /// Of the nodes; `None` for other systems.
     node_profile: Option<String>,
 }
 
@@ -73,7 +73,7 @@ mod tests {
     #[test]
     fn the_profile_is_found_in_the_version() {
         assert_eq!(in_version(quorate_proto::BUILD_VERSION), Some(quorate_proto::BUILD_PROFILE));
-        assert_eq!(in_version("quorate-node 0.7.0\n"), None);
+        assert_eq!(in_version("etcd Version: 3.7.3\n"), None);
         let profiles = Profiles { profile: "release", node_profile: Some("dist".to_owned()) };
         assert_eq!(profiles.line(), "build profile: load generator release, nodes dist\n");
     }

@@ -1,4 +1,4 @@
-//! `quorate bench read`: reads at random offsets.
+//! `quorate-bench read`: reads at random offsets.
 
 use std::collections::VecDeque;
 

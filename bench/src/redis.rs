@@ -1,4 +1,4 @@
-//! `quorate bench redis-xadd`: `XADD` to a stream, and `WAIT` until a replica has the entry.
+//! `quorate-bench redis-xadd`: `XADD` to a stream, and `WAIT` until a replica has the entry.
 //!
 //! `WAIT` blocks its connection, so each client has its own.
 

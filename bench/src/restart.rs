@@ -1,4 +1,4 @@
-//! `quorate bench restart`: kills a node that has many records and starts it again. Measures the time
+//! `quorate-bench restart`: kills a node that has many records and starts it again. Measures the time
 //! until it serves, and how much of the Raft log it has to apply for that.
 
 use std::{

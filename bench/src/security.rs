@@ -1,4 +1,4 @@
-//! `quorate bench security`: the rate of appends to an open cluster, to one with a thousand principals,
+//! `quorate-bench security`: the rate of appends to an open cluster, to one with a thousand principals,
 //! and to one with TLS, in turns.
 
 use std::{fs, path::Path, time::Duration};
@@ -27,7 +27,7 @@ const LOG: &str = "security";
 const PRINCIPALS: usize = 1000;
 /// In one request.
 const AT_A_TIME: usize = 100;
-/// A new cluster has principals as soon as its nodes know each other's release.
+/// For adding the principals.
 const TIMEOUT: Duration = Duration::from_secs(30);
 /// The certificates' life.
 const DAYS: u32 = 2;

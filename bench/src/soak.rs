@@ -1,4 +1,4 @@
-//! `quorate bench soak`: full load for minutes. Watches the memory of each node, the rate, and
+//! `quorate-bench soak`: full load for minutes. Watches the memory of each node, the rate, and
 //! elections.
 
 use std::{

@@ -1,4 +1,4 @@
-//! `quorate bench upkeep`: what logs with retention limits cost the appends to others. Three
+//! `quorate-bench upkeep`: what logs with retention limits cost the appends to others. Three
 //! clusters with the same logs, in turns: without limits, with limits that remove a record for each
 //! new one, and with cursors on the log that is measured.
 

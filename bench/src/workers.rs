@@ -1,4 +1,4 @@
-//! `quorate bench workers`: how fast many workers consume a log together, with one shared cursor,
+//! `quorate-bench workers`: how fast many workers consume a log together, with one shared cursor,
 //! and how fast one client reads it without.
 
 use std::{

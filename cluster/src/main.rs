@@ -2,8 +2,7 @@
 
 use tikv_jemallocator::Jemalloc;
 
-/// As in the node (docs/adr/0014). With hundreds of thousands of unanswered requests, the load
-/// generator spends a third of its time in the C library's allocator.
+/// As in the node (docs/adr/0014).
 #[global_allocator]
 static ALLOCATOR: Jemalloc = Jemalloc;
 

@@ -17,7 +17,7 @@
 //! - [`http`]: one request to the HTTP port of a node or a service.
 //! - [`usage`], [`metrics`]: what the kernel and the node itself report.
 //!
-//! Used by `quorate dev`, by `quorate bench`, which starts other systems in the same way, by the tests of
+//! Used by `quorate dev`, by `quorate-bench`, which starts other systems in the same way, by the tests of
 //! the server and of the command line, and by the fault suite. It knows nothing of gRPC.
 
 pub mod builder;

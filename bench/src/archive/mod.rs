@@ -1,4 +1,4 @@
-//! `quorate bench archive`: what a backup costs, and how fast records come back from it.
+//! `quorate-bench archive`: what a backup costs, and how fast records come back from it.
 //!
 //! - [`place`]: an archive, and the real commands as child processes.
 //! - [`paced`]: a running archiver under a steady load.

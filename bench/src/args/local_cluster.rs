@@ -55,7 +55,7 @@ pub enum Killed {
     Nats,
 }
 
-/// `quorate bench failover`.
+/// `quorate-bench failover`.
 #[derive(Clone, Debug, Args)]
 pub struct FailoverArgs {
     #[command(flatten)]
@@ -83,7 +83,7 @@ pub struct FailoverArgs {
     pub steady: Duration,
 }
 
-/// `quorate bench overload`.
+/// `quorate-bench overload`.
 #[derive(Clone, Debug, Args)]
 pub struct OverloadArgs {
     #[command(flatten)]
@@ -111,7 +111,7 @@ pub struct OverloadArgs {
     pub connections: u32,
 }
 
-/// `quorate bench fanout`.
+/// `quorate-bench fanout`.
 #[derive(Clone, Debug, Args)]
 pub struct FanoutArgs {
     #[command(flatten)]
@@ -133,7 +133,7 @@ pub struct FanoutArgs {
     pub duration: Duration,
 }
 
-/// `quorate bench cost`.
+/// `quorate-bench cost`.
 #[derive(Clone, Debug, Args)]
 pub struct CostArgs {
     #[command(flatten)]
@@ -155,7 +155,7 @@ pub struct CostArgs {
     pub duration: Duration,
 }
 
-/// `quorate bench restart`.
+/// `quorate-bench restart`.
 #[derive(Clone, Debug, Args)]
 pub struct RestartArgs {
     #[command(flatten)]
@@ -177,7 +177,7 @@ pub struct RestartArgs {
     pub max_disk: u64,
 }
 
-/// `quorate bench soak`.
+/// `quorate-bench soak`.
 #[derive(Clone, Debug, Args)]
 pub struct SoakArgs {
     #[command(flatten)]
@@ -196,7 +196,7 @@ pub struct SoakArgs {
     pub keep_records: u64,
 }
 
-/// `quorate bench levels`.
+/// `quorate-bench levels`.
 #[derive(Clone, Debug, Args)]
 pub struct LevelsArgs {
     #[command(flatten)]
@@ -209,7 +209,7 @@ pub struct LevelsArgs {
     pub duration: Duration,
 }
 
-/// `quorate bench copies`.
+/// `quorate-bench copies`.
 #[derive(Clone, Debug, Args)]
 pub struct CopiesArgs {
     #[command(flatten)]
@@ -219,7 +219,7 @@ pub struct CopiesArgs {
     pub pairs: u32,
 }
 
-/// `quorate bench table`.
+/// `quorate-bench table`.
 #[derive(Clone, Debug, Args)]
 pub struct TableArgs {
     #[command(flatten)]
@@ -234,7 +234,7 @@ pub struct TableArgs {
     pub etcd: Option<PathBuf>,
 }
 
-/// `quorate bench security`.
+/// `quorate-bench security`.
 #[derive(Clone, Debug, Args)]
 pub struct SecurityArgs {
     #[command(flatten)]
@@ -263,7 +263,7 @@ pub struct TurnsArgs {
     pub duration: Duration,
 }
 
-/// `quorate bench upkeep`.
+/// `quorate-bench upkeep`.
 #[derive(Clone, Debug, Args)]
 pub struct UpkeepArgs {
     #[command(flatten)]
@@ -288,7 +288,7 @@ pub struct UpkeepArgs {
     pub starts: u32,
 }
 
-/// `quorate bench workers`.
+/// `quorate-bench workers`.
 #[derive(Clone, Debug, Args)]
 pub struct WorkersArgs {
     #[command(flatten)]
@@ -307,7 +307,7 @@ pub struct WorkersArgs {
     pub rounds: u32,
 }
 
-/// `quorate bench archive`.
+/// `quorate-bench archive`.
 #[derive(Clone, Debug, Args)]
 pub struct ArchiveArgs {
     #[command(flatten)]
@@ -332,7 +332,7 @@ pub struct ArchiveArgs {
     pub every: Duration,
 }
 
-/// `quorate bench mirror`.
+/// `quorate-bench mirror`.
 #[derive(Clone, Debug, Args)]
 pub struct MirrorArgs {
     #[command(flatten)]
@@ -357,7 +357,7 @@ pub struct MirrorArgs {
     pub idle_logs: u32,
 }
 
-/// `quorate bench delay`.
+/// `quorate-bench delay`.
 #[derive(Clone, Debug, Args)]
 pub struct DelayArgs {
     /// The client port that the first node advertises
@@ -369,9 +369,6 @@ pub struct DelayArgs {
     /// The time that a request and its answer take together
     #[arg(long, value_name = "TIME", default_value = "100ms", value_parser = units::parse_duration)]
     pub round_trip: Duration,
-    /// For cluster/quickstart.sh, and not stable: delay nothing, and cut off the nodes that stdin names
-    #[arg(long, hide = true, conflicts_with = "round_trip")]
-    pub scripted: bool,
 }
 
 fn parse_bucket(text: &str) -> Result<String, String> {

@@ -1,14 +1,16 @@
-//! Arguments of `quorate bench`.
+//! Arguments of `quorate-bench`.
 
 mod local_cluster;
 mod scale;
 
 use std::{path::PathBuf, time::Duration};
 
-use clap::{Args, Subcommand, ValueEnum, value_parser};
+use clap::{Args, Parser, Subcommand, ValueEnum, value_parser};
 use quorate_kit::{
     consistency::{Consistency, parse_consistency},
+    options::Global,
     output::units,
+    startup::{CommandLine, Environment},
 };
 
 pub use self::{
@@ -20,22 +22,35 @@ pub use self::{
     scale::ScaleCommand,
 };
 
-/// Measure throughput and latency.
-#[derive(Debug, Args)]
-#[command(after_help = "Examples:\n  quorate bench append --clients 64\n  \
-    quorate bench read --clients 64 --consistency eventual\n  quorate bench failover --kills 5")]
-pub struct BenchArgs {
+/// Measure the throughput and latency of Quorate.
+#[derive(Debug, Parser)]
+#[command(name = "quorate-bench", version = quorate_proto::BUILD_VERSION)]
+#[command(subcommand_required = true, max_term_width = 100)]
+#[command(after_help = "Examples:\n  quorate-bench append --clients 64\n  \
+    quorate-bench read --clients 64 --consistency eventual\n  quorate-bench failover --kills 5")]
+pub struct Cli {
+    /// Options of every command.
+    #[command(flatten)]
+    pub global: Global,
+    #[command(flatten)]
+    pub environment: Environment,
     #[command(subcommand)]
     pub command: BenchCommand,
+}
+
+impl CommandLine for Cli {
+    fn global(&mut self) -> &mut Global {
+        &mut self.global
+    }
 }
 
 /// The measurements.
 #[derive(Debug, Subcommand)]
 pub enum BenchCommand {
     /// Append records to a running cluster
-    #[command(after_help = "Examples:\n  quorate bench append --clients 1\n  \
-        quorate bench append --mode stream --clients 16 --in-flight 4 --batch 64\n  \
-        quorate bench append --mode sdk --clients 1024 --size 1KiB --output json")]
+    #[command(after_help = "Examples:\n  quorate-bench append --clients 1\n  \
+        quorate-bench append --mode stream --clients 16 --in-flight 4 --batch 64\n  \
+        quorate-bench append --mode sdk --clients 1024 --size 1KiB --output json")]
     Append {
         #[command(flatten)]
         load: Load,
@@ -43,9 +58,9 @@ pub enum BenchCommand {
         shape: AppendShape,
     },
     /// Read records at random offsets from a running cluster
-    #[command(after_help = "Examples:\n  quorate bench read --clients 64\n  \
-        quorate bench read --consistency eventual --clients 64 --batch 100 --size 1KiB\n  \
-        quorate bench read --consistency bounded:1s --endpoints 127.0.0.1:7102")]
+    #[command(after_help = "Examples:\n  quorate-bench read --clients 64\n  \
+        quorate-bench read --consistency eventual --clients 64 --batch 100 --size 1KiB\n  \
+        quorate-bench read --consistency bounded:1s --endpoints 127.0.0.1:7102")]
     Read {
         #[command(flatten)]
         load: Load,
@@ -54,7 +69,7 @@ pub enum BenchCommand {
     },
     /// For comparison: put keys into etcd
     #[command(after_help = "Example:\n  \
-        quorate bench etcd-put --endpoints 127.0.0.1:2379 --clients 64 --size 128B\n\n\
+        quorate-bench etcd-put --endpoints 127.0.0.1:2379 --clients 64 --size 128B\n\n\
         The clients are spread over the endpoints. Each put writes one key with a value of --size bytes.")]
     EtcdPut {
         #[command(flatten)]
@@ -64,7 +79,7 @@ pub enum BenchCommand {
     },
     /// For comparison: get keys from etcd
     #[command(after_help = "Example:\n  \
-        quorate bench etcd-range --endpoints 127.0.0.1:2379 --clients 64 --serializable\n\n\
+        quorate-bench etcd-range --endpoints 127.0.0.1:2379 --clients 64 --serializable\n\n\
         Puts the keys before measuring.")]
     EtcdRange {
         #[command(flatten)]
@@ -77,7 +92,7 @@ pub enum BenchCommand {
     },
     /// For comparison: publish to NATS JetStream
     #[command(after_help = "Example:\n  \
-        quorate bench nats-publish --endpoints 127.0.0.1:4222,4223,4224 --clients 64\n\n\
+        quorate-bench nats-publish --endpoints 127.0.0.1:4222,4223,4224 --clients 64\n\n\
         Creates a stream, publishes to the server that leads it, and counts a message when \
         JetStream has acknowledged it.")]
     NatsPublish {
@@ -89,7 +104,7 @@ pub enum BenchCommand {
     },
     /// For comparison: add to a Redis stream, and wait for replicas
     #[command(after_help = "Example:\n  \
-        quorate bench redis-xadd --endpoints 127.0.0.1:6379 --clients 64\n\n\
+        quorate-bench redis-xadd --endpoints 127.0.0.1:6379 --clients 64\n\n\
         Uses only the first endpoint, which must be the master. Each client has its own connection.")]
     RedisXadd {
         #[command(flatten)]
@@ -99,7 +114,7 @@ pub enum BenchCommand {
         wait: u32,
     },
     /// For comparison: the disk alone; append to a file and sync it, again and again
-    #[command(after_help = "Example:\n  quorate bench disk --dir /var/lib/quorate --size 1KiB")]
+    #[command(after_help = "Example:\n  quorate-bench disk --dir /var/lib/quorate --size 1KiB")]
     Disk {
         /// The load; there is always one client.
         #[command(flatten)]
@@ -110,123 +125,123 @@ pub enum BenchCommand {
     },
     /// Compare Quorate with other systems, three nodes of each on this machine
     #[command(after_help = "Examples:\n  \
-        quorate bench compare --etcd /usr/bin/etcd --nats /usr/sbin/nats-server\n  \
-        quorate bench compare --rounds 1 --duration 2s --only append,read\n\n\
+        quorate-bench compare --etcd /usr/bin/etcd --nats /usr/sbin/nats-server\n  \
+        quorate-bench compare --rounds 1 --duration 2s --only append,read\n\n\
         Writes compare.json, compare.md and compare.svg. cluster/compare.sh finds or downloads \
         the other systems and then runs this command.")]
     Compare(CompareArgs),
     /// Start three nodes, and measure the processor time and the disk writes that an append costs
     #[command(after_help = "Examples:\n  \
-        quorate bench cost\n  \
-        quorate bench cost --size 128B --batch 64 --in-flight 32 --output json\n\n\
+        quorate-bench cost\n  \
+        quorate-bench cost --size 128B --batch 64 --in-flight 32 --output json\n\n\
         The written bytes are listed by purpose: the Raft log, flushes and compactions. They are \
         what the kernel counted for each thread of a node.")]
     Cost(CostArgs),
     /// Start three nodes, and measure what many clients that follow a log cost its writers
-    #[command(after_help = "Examples:\n  quorate bench fanout\n  \
-        quorate bench fanout --subscribers 500 --rate 0 --rounds 3\n\n\
+    #[command(after_help = "Examples:\n  quorate-bench fanout\n  \
+        quorate-bench fanout --subscribers 500 --rate 0 --rounds 3\n\n\
         Measures appends with and without subscribers, in turns.")]
     Fanout(FanoutArgs),
     /// Start three nodes with many records, and measure how long a restarted node takes to serve
     #[command(after_help = "Examples:\n  \
-        quorate bench restart --records 1000000\n  \
-        quorate bench restart --set log.retain_mb=128 --max-disk 6GiB\n\n\
+        quorate-bench restart --records 1000000\n  \
+        quorate-bench restart --set log.retain_mb=128 --max-disk 6GiB\n\n\
         Kills a node right after an append and starts it again. It serves when it answers a read \
         with data that is at most a second old.")]
     Restart(RestartArgs),
     /// Start up to nine nodes, and measure splits, moves, and what more nodes and groups give and cost
     #[command(
-        after_help = "Examples:\n  quorate bench scale split\n  quorate bench scale idle --groups 16"
+        after_help = "Examples:\n  quorate-bench scale split\n  quorate-bench scale idle --groups 16"
     )]
     Scale {
         #[command(subcommand)]
         command: ScaleCommand,
     },
     /// Start three nodes, keep them busy for minutes, and watch their memory and elections
-    #[command(after_help = "Examples:\n  quorate bench soak --duration 1m\n  \
-        quorate bench soak --clients 1024 --size 1KiB --keep-records 500000")]
+    #[command(after_help = "Examples:\n  quorate-bench soak --duration 1m\n  \
+        quorate-bench soak --clients 1024 --size 1KiB --keep-records 500000")]
     Soak(SoakArgs),
     /// Start three nodes, and measure reads at each consistency level, from leader and follower
-    #[command(after_help = "Examples:\n  quorate bench levels\n  \
-        quorate bench levels --rounds 1 --duration 500ms --output json")]
+    #[command(after_help = "Examples:\n  quorate-bench levels\n  \
+        quorate-bench levels --rounds 1 --duration 500ms --output json")]
     Levels(LevelsArgs),
     /// Start three nodes, and measure what each pair of a write level and a read level costs
     #[command(after_help = "Examples:\n  \
-        quorate bench copies\n  \
-        quorate bench copies --pairs 200 --output json\n\n\
+        quorate-bench copies\n  \
+        quorate-bench copies --pairs 200 --output json\n\n\
         One client appends a record, and then reads it from a follower. Where the two levels \
         don't promise that the read finds the record, the read carries the position of the \
         append.")]
     Copies(CopiesArgs),
     /// Start three nodes, and measure a table's linearizable gets and compare-and-set, next to etcd's
     #[command(after_help = "Examples:\n  \
-        quorate bench table --etcd /usr/bin/etcd\n  \
-        quorate bench table --keys 10000 --clients 256 --duration 3s --output json\n\n\
+        quorate-bench table --etcd /usr/bin/etcd\n  \
+        quorate-bench table --keys 10000 --clients 256 --duration 3s --output json\n\n\
         The keys are stored first. Gets choose among all of them. For compare-and-set, each client \
         has keys of its own and knows their versions, so no condition fails.")]
     Table(TableArgs),
     /// Start three clusters, and measure what principals and TLS cost an append
     #[command(after_help = "Examples:\n  \
-        quorate bench security\n  \
-        quorate bench security --mode unary --rounds 9 --output json\n\n\
+        quorate-bench security\n  \
+        quorate-bench security --mode unary --rounds 9 --output json\n\n\
         Appends to an open cluster, to one with 1,000 principals and to one with TLS, in turns. \
         Each has three nodes on this machine.")]
     Security(SecurityArgs),
     /// Start three clusters, and measure what many logs with limits, and many cursors, cost an append
     #[command(after_help = "Examples:\n  \
-        quorate bench upkeep\n  \
-        quorate bench upkeep --many 1000 --rounds 3 --output json\n  \
-        quorate bench upkeep --background-rate 100 --no-cursors --starts 8 --rounds 30 --duration 2s\n\n\
+        quorate-bench upkeep\n  \
+        quorate-bench upkeep --many 1000 --rounds 3 --output json\n  \
+        quorate-bench upkeep --background-rate 100 --no-cursors --starts 8 --rounds 30 --duration 2s\n\n\
         Each cluster has the same logs, which get a record now and then. In one of them, a limit \
         removes a record for each new one. In another, the log that is measured has as many \
         cursors. A difference of a few percent at p99 takes dozens of rounds to show.")]
     Upkeep(UpkeepArgs),
     /// Start three nodes, and measure how fast many workers consume a log with one shared cursor
-    #[command(after_help = "Examples:\n  quorate bench workers\n  \
-        quorate bench workers --workers 8 --records 200000 --rounds 1")]
+    #[command(after_help = "Examples:\n  quorate-bench workers\n  \
+        quorate-bench workers --workers 8 --records 200000 --rounds 1")]
     Workers(WorkersArgs),
     /// Start three nodes, and measure a running backup, a restore, and reads from the archive
     #[command(after_help = "Examples:\n  \
-        quorate bench archive\n  \
-        quorate bench archive --size 100MiB --rounds 1 --output json\n  \
-        quorate bench archive --to s3://scratch/bench\n\n\
+        quorate-bench archive\n  \
+        quorate-bench archive --size 100MiB --rounds 1 --output json\n  \
+        quorate-bench archive --to s3://scratch/bench\n\n\
         Runs quorate archive run and quorate restore on records of 1 KiB. The default takes about \
         three minutes, and five times --size of disk space. For S3, set AWS_ACCESS_KEY_ID, \
         AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL or AWS_REGION.")]
     Archive(ArchiveArgs),
     /// Start two clusters, and measure a mirror's age, its catch-up, a switch and a promotion
     #[command(after_help = "Examples:\n  \
-        quorate bench mirror\n  \
-        quorate bench mirror --round-trip 20ms --rate 1000 --output json\n\n\
+        quorate-bench mirror\n  \
+        quorate-bench mirror --round-trip 20ms --rate 1000 --output json\n\n\
         Runs the quorate mirror commands on records of 1 KiB. The default takes less than two \
         minutes, and ten times --size of disk space.")]
     Mirror(MirrorArgs),
     /// Delay the clients of a cluster on this machine, to try out a distant site
     #[command(after_help = "Example:\n  \
-        quorate bench delay --base-port 7101 --round-trip 100ms\n\n\
+        quorate-bench delay --base-port 7101 --round-trip 100ms\n\n\
         Listens on the client ports that the nodes advertise, and forwards to the ports 50 higher. \
         Start the node of port 7101 with --set listen.client=127.0.0.1:7151 \
         --set listen.advertise_client=127.0.0.1:7101. Runs until it is stopped.")]
     Delay(DelayArgs),
     /// Start three nodes, kill the leader, and measure how long appends are interrupted
     #[command(after_help = "Examples:\n  \
-        quorate bench failover\n  \
-        quorate bench failover --kills 100 --steady 400ms --groups 16 --tls\n  \
-        quorate bench failover --system etcd --program /usr/bin/etcd\n\n\
+        quorate-bench failover\n  \
+        quorate-bench failover --kills 100 --steady 400ms --groups 16 --tls\n  \
+        quorate-bench failover --system etcd --program /usr/bin/etcd\n\n\
         Appends at a steady rate and kills the leader with kill -9. The result is the time \
         between the last acknowledgement before each kill and the first one after it.")]
     Failover(FailoverArgs),
     /// Start three nodes, and send them more appends than they can handle
     #[command(after_help = "Examples:\n  \
-        quorate bench overload\n  \
-        quorate bench overload --batch 1 --size 128B --duration 30s\n  \
-        quorate bench overload --set limits.inflight_mb=16 --output json\n\n\
+        quorate-bench overload\n  \
+        quorate-bench overload --batch 1 --size 128B --duration 30s\n  \
+        quorate-bench overload --set limits.inflight_mb=16 --output json\n\n\
         Finds the peak rate and measures it for --duration, then sends a multiple of that rate \
         without retries, and measures the peak again.")]
     Overload(OverloadArgs),
 }
 
-/// `quorate bench compare`.
+/// `quorate-bench compare`.
 #[derive(Clone, Debug, Args)]
 pub struct CompareArgs {
     /// The program quorate-node [default: the one in the same directory as this program]
@@ -286,7 +301,7 @@ pub struct Load {
     pub warm_up: Duration,
 }
 
-/// The appends that `quorate bench append` sends.
+/// The appends that `quorate-bench append` sends.
 #[derive(Debug, Args)]
 #[group(skip)]
 pub struct AppendShape {
@@ -307,7 +322,7 @@ pub struct AppendShape {
     pub keep: bool,
 }
 
-/// The reads that `quorate bench read` sends.
+/// The reads that `quorate-bench read` sends.
 #[derive(Debug, Args)]
 #[group(skip)]
 pub struct ReadShape {
@@ -334,7 +349,7 @@ pub struct ReadShape {
     pub keep: bool,
 }
 
-/// How `quorate bench append` sends appends.
+/// How `quorate-bench append` sends appends.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum AppendMode {
     /// One gRPC call per request
@@ -356,7 +371,7 @@ impl std::fmt::Display for AppendMode {
     }
 }
 
-/// How `quorate bench read` sends reads.
+/// How `quorate-bench read` sends reads.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum ReadMode {
     /// One gRPC call per request
@@ -384,20 +399,13 @@ pub struct Keys {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use quorate_kit::options::Global;
+mod tests {
+    use super::*;
 
-    /// The part of `quorate`'s command line that leads to the benchmarks.
-    #[derive(clap::Parser)]
-    pub(crate) struct Cli {
-        #[command(flatten)]
-        global: Global,
-        #[command(subcommand)]
-        pub command: Command,
-    }
-
-    #[derive(clap::Subcommand)]
-    pub(crate) enum Command {
-        Bench(super::BenchArgs),
+    #[test]
+    fn a_load_needs_a_client() {
+        let parse = |count| Cli::try_parse_from(["quorate-bench", "append", "--clients", count]);
+        assert!(parse("1").is_ok());
+        assert!(parse("0").is_err());
     }
 }

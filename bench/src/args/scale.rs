@@ -1,4 +1,4 @@
-//! `quorate bench scale`.
+//! `quorate-bench scale`.
 
 use std::{path::PathBuf, time::Duration};
 
@@ -7,11 +7,11 @@ use quorate_kit::output::units;
 
 use super::{LocalClusterArgs, TurnsArgs};
 
-/// `quorate bench scale ...`.
+/// `quorate-bench scale ...`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum ScaleCommand {
     /// Compare the appends and storage of three and nine nodes, with each node's disk throttled
-    #[command(after_help = "Example:\n  quorate bench scale writes --disk-rate 5MB\n\n\
+    #[command(after_help = "Example:\n  quorate-bench scale writes --disk-rate 5MB\n\n\
         It needs root, to put each node into a control group of its own.")]
     Writes {
         #[command(flatten)]
@@ -24,7 +24,7 @@ pub enum ScaleCommand {
         duration: Duration,
     },
     /// Split a group with 1,000 logs, and measure the longest append meanwhile
-    #[command(after_help = "Example:\n  quorate bench scale split --bytes 2GiB")]
+    #[command(after_help = "Example:\n  quorate-bench scale split --bytes 2GiB")]
     Split {
         #[command(flatten)]
         cluster: LocalClusterArgs,
@@ -33,7 +33,7 @@ pub enum ScaleCommand {
         bytes: u64,
     },
     /// Grow from three nodes to six under load, and count failed appends and what was copied
-    #[command(after_help = "Example:\n  quorate bench scale grow --bytes 1GiB")]
+    #[command(after_help = "Example:\n  quorate-bench scale grow --bytes 1GiB")]
     Grow {
         #[command(flatten)]
         cluster: LocalClusterArgs,
@@ -42,7 +42,7 @@ pub enum ScaleCommand {
         bytes: u64,
     },
     /// Measure the processor time and memory of three idle nodes that have all groups
-    #[command(after_help = "Example:\n  quorate bench scale idle --groups 64")]
+    #[command(after_help = "Example:\n  quorate-bench scale idle --groups 64")]
     Idle {
         #[command(flatten)]
         cluster: LocalClusterArgs,
@@ -54,7 +54,7 @@ pub enum ScaleCommand {
         duration: Duration,
     },
     /// Compare the rate of one group without placement with that of another build, in turns
-    #[command(after_help = "Example:\n  quorate bench scale single --against old/quorate-node")]
+    #[command(after_help = "Example:\n  quorate-bench scale single --against old/quorate-node")]
     Single {
         #[command(flatten)]
         cluster: LocalClusterArgs,

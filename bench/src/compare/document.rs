@@ -211,7 +211,7 @@ pub(super) mod tests {
         Entry {
             system: system.into(),
             variant: variant.into(),
-            command: "quorate bench append".into(),
+            command: "quorate-bench append".into(),
             summary: Summary::of(&runs),
             trouble: rates.is_empty().then(|| "it would not".into()),
             runs,

@@ -29,7 +29,7 @@ pub struct Bench {
     pub target: Target,
     /// Its name, if the row has several for one system.
     pub variant: &'static str,
-    /// The arguments after `quorate bench`, without endpoints and times.
+    /// The arguments after `quorate-bench`, without endpoints and times.
     pub args: Vec<String>,
     /// The nodes that get the requests.
     pub ask: Ask,
@@ -194,8 +194,7 @@ impl Bench {
     /// The arguments of this program for the run.
     #[must_use]
     pub fn command(&self, system: Option<&Running>, disk: &std::path::Path) -> Vec<String> {
-        let mut command = vec!["bench".to_owned()];
-        command.extend(self.args.iter().cloned());
+        let mut command = self.args.clone();
         let Some(system) = system else {
             command.extend(["--dir".into(), disk.display().to_string()]);
             return command;
@@ -217,7 +216,7 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::args::tests::Cli;
+    use crate::args::Cli;
 
     fn system(id: Id) -> Running {
         Running {
@@ -243,7 +242,7 @@ mod tests {
                     Target::System(id) => Some(system(id)),
                     Target::Disk => None,
                 };
-                let mut words = vec!["quorate".to_owned()];
+                let mut words = vec!["quorate-bench".to_owned()];
                 words.extend(bench.command(system.as_ref(), std::path::Path::new("/d")));
                 if let Err(e) = Cli::try_parse_from(&words) {
                     panic!("{words:?}: {e}");

@@ -1,4 +1,4 @@
-//! `quorate bench compare`: the same loads for several systems on this machine, in turns.
+//! `quorate-bench compare`: the same loads for several systems on this machine, in turns.
 //!
 //! [`loads`] lists the measurements, [`start`] starts the systems, [`sample`] watches the servers,
 //! [`summary`] has the medians, [`document`] the results, [`markdown`] and [`chart`] present them.
@@ -205,7 +205,7 @@ async fn one_run(
     let mut words = bench.command(system.as_deref(), data);
     let ms = |time: Duration| format!("{}ms", time.as_millis());
     words.extend(["--duration".into(), ms(args.duration), "--warm-up".into(), ms(args.warm_up)]);
-    entry.command = format!("quorate {}", shell::command(&words));
+    entry.command = format!("quorate-bench {}", shell::command(&words));
     words.extend(["--output".into(), "json".into()]);
     let exe = std::env::current_exe().map_err(|e| Failure::refused(e.to_string()))?;
     let mut child = tokio::process::Command::new(exe);
@@ -351,10 +351,10 @@ mod tests {
             assert_eq!(portable(word), want);
         }
         let text = without(
-            "quorate bench disk --dir /run/x/compare-7/row-7".into(),
+            "quorate-bench disk --dir /run/x/compare-7/row-7".into(),
             Path::new("/run/x/compare-7"),
         );
-        assert_eq!(text, "quorate bench disk --dir DATA/row-7");
+        assert_eq!(text, "quorate-bench disk --dir DATA/row-7");
     }
 
     #[test]

@@ -31,7 +31,7 @@ pub async fn failover(
     let mut sums: Vec<Option<Failover>> = vec![None; systems.len()];
     for _ in 0..args.rounds {
         for ((name, path), sum) in systems.iter().zip(&mut sums) {
-            let words = format!("bench failover --system {name} --kills {KILLS} --data");
+            let words = format!("failover --system {name} --kills {KILLS} --data");
             let mut words: Vec<String> = words.split(' ').map(str::to_owned).collect();
             let paths = [data, Path::new("--program"), path.as_path()];
             words.extend(paths.map(|p| p.display().to_string()));
@@ -65,7 +65,7 @@ pub async fn overload(
     output.note("overload");
     let ms = (args.duration * OVERLOAD_TIMES).as_millis();
     let peak = args.duration.as_millis();
-    let words = format!("bench overload --duration {ms}ms --peak-duration {peak}ms --data");
+    let words = format!("overload --duration {ms}ms --peak-duration {peak}ms --data");
     let mut words: Vec<String> = words.split(' ').map(str::to_owned).collect();
     words.push(data.display().to_string());
     if let Some(node) = &args.node {

@@ -81,17 +81,14 @@ mod tests {
     use clap::Parser;
 
     use super::{super::loads::rows, *};
-    use crate::args::{
-        BenchCommand,
-        tests::{Cli, Command},
-    };
+    use crate::args::{BenchCommand, Cli};
 
     /// The other systems are measured without it.
     #[tokio::test]
     async fn a_system_that_does_not_start_is_left_out() {
-        let cli = Cli::try_parse_from(["quorate", "bench", "compare", "--node", "true"]);
-        let Command::Bench(bench) = cli.expect("it parses").command;
-        let BenchCommand::Compare(args) = bench.command else { panic!("a comparison") };
+        let cli = Cli::try_parse_from(["quorate-bench", "compare", "--node", "true"]);
+        let command = cli.expect("it parses").command;
+        let BenchCommand::Compare(args) = command else { panic!("a comparison") };
         let row = rows().into_iter().find(|row| row.group == "groups").expect("there is one");
         let dir = tempfile::tempdir().expect("a directory");
         let output = Output { format: Default::default(), color: false, color_stderr: false };

@@ -1,4 +1,4 @@
-//! `quorate bench mirror`: how old a mirror is, how fast it catches up, and what a change of the writing site costs.
+//! `quorate-bench mirror`: how old a mirror is, how fast it catches up, and what a change of the writing site costs.
 //!
 //! - [`pair`]: two clusters with a delay between them, and the real commands as child processes.
 //! - [`copying`]: the age under a steady load, catching up, and idle logs.

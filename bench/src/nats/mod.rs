@@ -1,4 +1,4 @@
-//! `quorate bench nats-publish`: publishes to a JetStream stream, which acknowledges each message.
+//! `quorate-bench nats-publish`: publishes to a JetStream stream, which acknowledges each message.
 //!
 //! Uses plain sockets, and writes and reads the requests of many clients together. That is less work for
 //! the load generator than any client library, and leaves more of the machine to the servers.

@@ -1,4 +1,4 @@
-//! `quorate bench scale`: splits, moves, and what more nodes and groups give and cost.
+//! `quorate-bench scale`: splits, moves, and what more nodes and groups give and cost.
 
 mod operator;
 mod throttle;

@@ -1,4 +1,4 @@
-//! `quorate bench table`: linearizable gets and compare-and-set, for a table and for etcd.
+//! `quorate-bench table`: linearizable gets and compare-and-set, for a table and for etcd.
 
 mod quorate;
 

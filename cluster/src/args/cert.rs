@@ -177,10 +177,10 @@ pub struct CheckArgs {
     Nodes refuse the certificate at once, also on open connections and through Kafka gateways. \
     The principal keeps its rules, tokens and other certificates. This can't be undone; quorate \
     access show lists it until a week after its expiry. If some nodes can't confirm the change, \
-    the command lists them and exits with 3. It needs the permission access and format level 14, \
+    the command lists them and exits with 3. It needs the permission access, \
     and refuses the certificate that it uses itself. It covers the other sites like quorate access \
     revoke.\n\n\
-    A node's certificate needs an administrator and format level 15, and is refused while a member \
+    A node's certificate needs an administrator, and is refused while a member \
     still presents it.")]
 pub struct RevokeCertificateArgs {
     /// The certificate; its key is not needed

@@ -16,7 +16,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Backups and sites", &["archive", "restore", "mirror", "drill"]),
     ("Run a cluster", &["member", "leaders", "group", "placement", "upgrade", "clock", "verify"]),
     ("Security", &["access", "cert"]),
-    ("Tools", &["bench", "config", "completions", "manual"]),
+    ("Tools", &["config", "completions", "manual"]),
 ];
 
 /// Puts the text that usually precedes the help in the place of clap's list.

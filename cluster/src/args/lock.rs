@@ -22,7 +22,7 @@ If the lease can't be renewed, all its processes get SIGTERM after 70% of the le
 after 90%. They are also stopped if this program is killed or suspended.
 
 The lock is the log _locks/NAME, which is deleted when it has been unused for 25 minutes. It needs \
-the permissions read and fence. Below format level 15, it also needs create the first time.
+the permissions read and fence.
 
 Exit codes: the command's own, 128 plus the signal that ended it, or
   1         the cluster refused or didn't answer; the command has not run

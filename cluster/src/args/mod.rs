@@ -1,6 +1,6 @@
 //! The command line: arguments and their help texts. No behaviour here.
 //!
-//! `quorate archive`, `restore`, `mirror`, `bench` and `gateway` have their arguments next to their code.
+//! `quorate archive`, `restore`, `mirror` and `gateway` have their arguments next to their code.
 
 mod access;
 mod append;
@@ -30,8 +30,10 @@ mod upgrade;
 
 use clap::{Parser, Subcommand};
 use quorate_archiver::{ArchiveArgs, restore::RestoreArgs};
-use quorate_bench::args::BenchArgs;
-use quorate_kit::options::Global;
+use quorate_kit::{
+    options::Global,
+    startup::{CommandLine, Environment},
+};
 use quorate_mirror::commands::MirrorArgs;
 
 pub use self::{
@@ -88,7 +90,7 @@ Examples:
   quorate status
 
 `quorate COMMAND --help` has examples for each command. To start a cluster on this machine, run \
-`quorate dev`.
+`quorate dev`. To measure throughput and latency, use the program `quorate-bench`.
 
 Durations and sizes have units: 500ms, 1h 30m, 7d; 64KiB, 1.5GB (all sizes are binary). A number \
 without a unit is seconds or bytes, with a warning.
@@ -118,12 +120,16 @@ pub struct Cli {
     /// Options of every command.
     #[command(flatten)]
     pub global: Global,
-    /// Take the cluster and the credentials from this command line alone: ignore their environment
-    /// variables, and the default profile
-    #[arg(long, global = true, help_heading = "Global options", hide_short_help = true)]
-    pub no_env: bool,
+    #[command(flatten)]
+    pub environment: Environment,
     #[command(subcommand)]
     pub command: Command,
+}
+
+impl CommandLine for Cli {
+    fn global(&mut self) -> &mut Global {
+        &mut self.global
+    }
 }
 
 /// The commands.
@@ -192,8 +198,6 @@ pub enum Command {
     Access(AccessArgs),
     /// Create, check and revoke the certificates of a cluster
     Cert(CertArgs),
-    /// Measure throughput and latency
-    Bench(BenchArgs),
     /// Write configuration files
     Config(ConfigArgs),
     /// Print a completion script for a shell
@@ -215,58 +219,9 @@ pub enum Command {
 mod tests {
     use std::time::Duration;
 
-    use clap::CommandFactory;
     use quorate_kit::output::Format;
 
     use super::*;
-
-    #[test]
-    fn clap_finds_no_contradiction() {
-        Cli::command().debug_assert();
-    }
-
-    /// Every help text shows how the command is used.
-    #[test]
-    fn every_command_has_an_example() {
-        fn walk(command: &clap::Command, path: &str) {
-            let path = format!("{path} {}", command.get_name());
-            let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-            assert!(help.contains("\n  ") && help.contains("quorate "), "{path} has no example");
-            command.get_subcommands().for_each(|c| walk(c, &path));
-        }
-        walk(&Cli::command(), "");
-    }
-
-    /// Examples are commands that work: each must parse.
-    #[test]
-    fn every_example_parses() {
-        fn examples(command: &clap::Command, found: &mut Vec<String>) {
-            let help = command.get_after_long_help().or(command.get_after_help());
-            let help = help.map(ToString::to_string).unwrap_or_default();
-            let lines = help.lines().filter(|l| l.starts_with("  ") && l.contains("quorate "));
-            found.extend(lines.map(str::to_owned));
-            command.get_subcommands().for_each(|c| examples(c, found));
-        }
-        let mut found = Vec::new();
-        examples(&Cli::command(), &mut found);
-        assert!(found.len() > 20, "{found:#?}");
-        for line in found {
-            let from = line.find("quorate ").expect("filtered above");
-            let command =
-                line[from..].split([';', '|', '>', '<', '&', '#']).next().unwrap_or_default();
-            let (has_pairs, mut is_quoted) =
-                (command.matches('\'').count().is_multiple_of(2), false);
-            let ends_word = |c: char| {
-                is_quoted ^= has_pairs && c == '\'';
-                c.is_whitespace() && !is_quoted
-            };
-            let words = command.split(ends_word).filter(|w| !w.is_empty());
-            let words = words.map(|w| w.trim_matches(['\'', ')']));
-            if let Err(e) = Cli::try_parse_from(words) {
-                panic!("{line:?} does not parse: {e}");
-            }
-        }
-    }
 
     fn parse(line: &str) -> Result<Cli, clap::Error> {
         Cli::try_parse_from(line.split_whitespace())
@@ -302,7 +257,6 @@ mod tests {
             "quorate log create t --table --max-table-bytes 0",
             "quorate read l --consistency bounded",
             "quorate --endpoints nonsense status",
-            "quorate bench append --clients 0",
             "quorate config local --nodes 0 --dir d",
             "quorate dev --nodes 0",
             "quorate dev pytest",

@@ -122,7 +122,7 @@ pub enum TopicCommand {
         #[command(flatten)]
         settings: TopicSettingsArgs,
         /// Give this setting its default; can be repeated
-        #[arg(long, alias = "reset", value_name = "NAME", value_parser = parse_unset)]
+        #[arg(long, value_name = "NAME", value_parser = parse_unset)]
         unset: Vec<Edit>,
         /// Let the settings of --unset follow the cluster's defaults, which may delete records at once
         #[arg(long, requires = "unset")]

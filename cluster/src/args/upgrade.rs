@@ -36,6 +36,10 @@ pub enum UpgradeCommand {
     no disk is full or stalled, and no replica is being moved. It changes nothing. It reads the \
     nodes' status pages, so a secured cluster needs only --ca. The Helm chart runs it before each \
     upgrade and rollback.\n\n\
+    A rolling upgrade starts from the previous release, with its own upgrade finished. So the check \
+    also fails for an older release, and for a format level that upgrade.hold has kept back. A \
+    secured cluster shows its levels only to a principal that may observe; without one, the check \
+    warns.\n\n\
     --keep and --first name a node by its client address, by that address's host, or by the first \
     labels of the host: node1 stands for node1.example:7101.")]
 pub struct UpgradeCheckArgs {

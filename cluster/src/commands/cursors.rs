@@ -85,7 +85,7 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
             0 => "its lease has expired".to_owned(),
             ms => format!("for {}", units::duration(std::time::Duration::from_millis(ms))),
         };
-        // Releases before 0.8.0 took any name.
+        // A claim that a release before 0.8.0 has stored can have any name.
         let worker = claim.worker.replace(char::is_control, "\u{fffd}");
         text += &format!("  worker   {worker} (claim {}), {lease}\n", claim.claim);
     }

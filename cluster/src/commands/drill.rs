@@ -10,6 +10,7 @@ use quorate_client::Client;
 use quorate_kit::{
     exit::{Exit, Failure},
     output::Output,
+    startup,
 };
 use quorate_local::{Builder, Membership, Process, program, until};
 use quorate_tls::{
@@ -42,7 +43,7 @@ const OTHER_DIR: &str = "choose another directory with --temp-dir";
 /// The drill could not be made.
 pub fn archive(args: &ArchiveDrillArgs, output: Output) -> Result<Exit, Failure> {
     // The kernel kills a server when the thread that started it exits, so this thread starts it.
-    super::runtime()?.block_on(Box::pin(async {
+    startup::block_on(Box::pin(async {
         let mut signals = Signals::catch()?;
         let run_id = Uuid::new_v4();
         let programs = Programs::find()?;

@@ -23,6 +23,7 @@ pub mod placement;
 mod processes;
 pub mod read;
 pub mod redrive;
+pub mod relay;
 mod scheduled;
 pub mod status;
 pub mod table;
@@ -30,29 +31,27 @@ pub mod topic;
 pub mod upgrade;
 pub mod verify;
 
-use std::time::Duration;
-
 use clap::CommandFactory;
 use quorate_kit::{
-    exit::{Exit, Failure, interrupt},
+    exit::{Exit, Failure},
     local_config,
     options::Global,
     output::Output,
     profile::{self, Members},
+    startup,
     target::{self, Target},
 };
 
 use crate::args::{
-    CertArgs, CertCommand, Cli, Command, ConfigCommand, DrillArgs, DrillCommand, TopicArgs,
-    TopicCommand,
+    CertArgs, CertCommand, Cli, Command, ConfigCommand, DrillArgs, DrillCommand, MemberArgs,
+    MemberCommand, TopicArgs, TopicCommand,
 };
 
 /// The subcommands that are printed without the options of a cluster.
-const WITHOUT_CLUSTER: [&str; 14] = [
+const WITHOUT_CLUSTER: [&str; 13] = [
     "archive accept-gap",
     "archive status",
     "archive verify",
-    "bench",
     "cert client",
     "cert init",
     "cert node",
@@ -92,10 +91,7 @@ pub fn run(cli: Cli, output: Output) -> Result<Exit, Failure> {
         }
         command @ Command::Outbox(_) => return online(command, (cli.global, None), output),
         command => {
-            // Most benchmarks start their own clusters.
-            if !matches!(command, Command::Bench(_)) {
-                target::install(Target::of(&cli.global), subcommands_with_cluster);
-            }
+            target::install(Target::of(&cli.global), subcommands_with_cluster);
             return online(command, profile::complete(cli.global)?, output);
         }
     }
@@ -152,7 +148,9 @@ fn online(
     (global, members): (Global, Option<Members>),
     output: Output,
 ) -> Result<Exit, Failure> {
-    let runtime = runtime()?;
+    let global =
+        if is_step_of_upgrade(&command) { global.allowing_previous_release() } else { global };
+    // These end in order when they are interrupted.
     let handles_interrupts = matches!(
         command,
         Command::Append(_)
@@ -164,7 +162,7 @@ fn online(
     ) || matches!(&command, Command::Archive(args) if args.is_service())
         || matches!(&command, Command::Topic(args) if args.handles_interrupts())
         || matches!(&command, Command::Mirror(args) if args.is_service());
-    let ended = runtime.block_on(async {
+    startup::block_on(async {
         let about_members = matches!(
             command,
             Command::Status(_)
@@ -183,20 +181,19 @@ fn online(
         let global = with_sites(&command, global)?;
         let subject = topic::notice::Subject::of(&command);
         let command = Box::pin(route(command, &global, output));
-        let mut work = std::pin::pin!(topic::notice::around(subject, command, &global, output));
-        tokio::select! {
-            // If the command ends at the same moment, its result counts.
-            biased;
-            ended = &mut work => ended,
-            // These end in order when they are interrupted. Only one task may wait for the
-            // signal, as either of two could be the first to get it.
-            interrupted = interrupt(), if !handles_interrupts => Err(interrupted),
-        }
-    });
-    // A thread may be reading stdin. The idle ones get time to exit: detaching a thread while it
-    // exits can crash the C library.
-    runtime.shutdown_timeout(Duration::from_millis(100));
-    ended
+        let work = topic::notice::around(subject, command, &global, output);
+        if handles_interrupts { work.await } else { startup::until_interrupted(work).await }
+    })
+}
+
+/// Whether an operator needs the command while nodes still run the previous release.
+fn is_step_of_upgrade(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Status(_)
+            | Command::Upgrade(_)
+            | Command::Member(MemberArgs { command: MemberCommand::Drain(_) })
+    )
 }
 
 /// Applications follow the site that writes. Operators' commands stay at the site that they name.
@@ -268,7 +265,6 @@ async fn route(command: Command, global: &Global, output: Output) -> Result<Exit
         Command::Cert(CertArgs { command: CertCommand::Revoke(args) }) => {
             return cert::revoke::run(&args, global, output).await;
         }
-        Command::Bench(args) => quorate_bench::run(&args, global, output).await?,
         Command::Cert(_)
         | Command::Config(_)
         | Command::Dev(_)
@@ -285,11 +281,4 @@ fn completions(shell: clap_complete::Shell, output: Output) -> Result<(), Failur
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Cli::command(), "quorate", &mut script);
     output.bytes(&script)
-}
-
-fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|e| Failure::refused(format!("can't start threads: {e}")))
 }

@@ -2,7 +2,7 @@
 
 mod continuity;
 mod coverage;
-pub mod lost_batch;
+mod lost_batch;
 mod protection;
 mod stores;
 

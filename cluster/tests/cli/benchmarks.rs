@@ -1,21 +1,43 @@
-//! Measurements that start their own nodes work, and remove them at the end.
+//! The measurements of `quorate-bench` work, and remove their nodes and logs at the end.
+//!
+//! No other module may use that program, because the short tier doesn't build it.
 
+use std::process::Command;
+
+use quorate_local::program;
 use serde_json::Value;
 
-use crate::cluster::{program, text};
+use crate::cluster::{Cluster, text};
 
-/// Runs `quorate bench`, which must succeed, and returns its report.
+/// `quorate-bench` with JSON output, and without the profile of the user who runs the tests.
+fn quorate_bench(args: &[&str]) -> Command {
+    let path = program::sibling("quorate-bench", "cargo build --profile quick -p quorate-bench");
+    let mut command = program::command(path.expect("the program"));
+    command.args(args).args(["--output", "json"]).env("QUORATE_PROFILE", "/dev/null");
+    command
+}
+
+/// Runs a measurement, which must succeed, and returns its report.
+#[track_caller]
+fn report_of(command: &mut Command) -> Value {
+    let output = command.output().expect("quorate-bench runs");
+    assert!(output.status.success(), "{command:?}: {}", text(&output.stderr));
+    serde_json::from_slice(&output.stdout).expect("a report")
+}
+
+/// Puts a load on a running cluster.
+#[track_caller]
+fn load_on(cluster: &Cluster, args: &[&str]) -> Value {
+    report_of(quorate_bench(args).env("QUORATE_ENDPOINTS", cluster.endpoints()))
+}
+
+/// Runs a measurement that starts its own nodes.
 fn bench(words: &str) -> Value {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
-    let data = dir.path().to_str().expect("UTF-8");
-    let mut args = vec!["bench"];
-    args.extend(words.split(' '));
-    args.extend(["--data", data, "--set", "log.segment_mb=16", "--output", "json"]);
-    let output = program("1", &args).output().expect("quorate runs");
-    assert!(output.status.success(), "{words}: {}", text(&output.stderr));
+    let mut command = quorate_bench(&words.split(' ').collect::<Vec<_>>());
+    let report = report_of(command.args(["--set", "log.segment_mb=16", "--data"]).arg(dir.path()));
     let left: Vec<_> = std::fs::read_dir(dir.path()).expect("the directory").collect();
     assert!(left.is_empty(), "not removed: {left:?}");
-    let report: Value = serde_json::from_slice(&output.stdout).expect("a report");
     for field in ["profile", "node_profile"] {
         assert_eq!(report[field], quorate_proto::BUILD_PROFILE, "{report}");
     }
@@ -144,4 +166,74 @@ fn splits_growth_and_idle_groups_are_measured() {
     );
     let report = bench("scale idle --groups 2 --duration 1s");
     assert!(report["highest_memory_mb"].as_f64() > Some(1.0), "{report}");
+}
+
+#[test]
+fn loads_are_measured() {
+    let cluster = Cluster::start();
+    let quick = ["--count", "50", "--clients", "4", "--warm-up", "0", "--size", "100"];
+    for (name, more) in [
+        ("append", &["--mode", "sdk"][..]),
+        ("append", &["--mode", "unary", "--batch", "3"]),
+        ("append", &["--mode", "stream", "--in-flight", "8", "--logs", "2"]),
+        ("read", &["--records", "200", "--batch", "5", "--stored-batch", "7"]),
+        ("read", &["--records", "200", "--consistency", "eventual"]),
+        ("read", &["--records", "200", "--consistency", "bounded:5s"]),
+    ] {
+        let report = load_on(&cluster, &[&[name], &quick[..], more].concat());
+        assert_eq!(report["requests"], 50, "{name} {more:?}: {report}");
+        assert_eq!(report["failures"], 0, "{name} {more:?}: {report}");
+        let batch = report["settings"]["batch"].as_u64().unwrap();
+        assert_eq!(report["records"], 50 * batch, "{name} {more:?}: {report}");
+    }
+    let listed = cluster.json(&["log", "list"]);
+    assert_eq!(listed["logs"].as_array().unwrap().len(), 0, "the logs are deleted");
+}
+
+/// A connection survives any number of short reads. A reader that stops before the end of its answer
+/// resets an HTTP/2 stream, and too many resets close the connection.
+#[test]
+fn many_short_reads() {
+    let cluster = Cluster::start();
+    let at = cluster.address(2);
+    let load = ["--clients", "64", "--connections", "1", "--count", "20000", "--warm-up", "0"];
+    let read = ["--records", "500", "--consistency", "eventual", "--node", &at];
+    let report = load_on(&cluster, &[&["read"], &load[..], &read].concat());
+    assert_eq!((&report["requests"], &report["failures"]), (&20_000.into(), &0.into()), "{report}");
+}
+
+/// Without other systems.
+#[test]
+fn a_comparison() {
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
+    let (out, data) = (dir.path().join("out"), dir.path().join("data"));
+    let mut command =
+        quorate_bench(&["compare", "--rounds", "1", "--duration", "2s", "--warm-up", "0"]);
+    command.args(["--only", "batches,replicas", "--out"]).arg(&out);
+    command.arg("--data").arg(&data).arg("--node").arg(program::node().expect("the server"));
+    let document = report_of(&mut command);
+    let written = std::fs::read_to_string(out.join("compare.json")).unwrap();
+    assert_eq!(serde_json::from_str::<Value>(&written).unwrap(), document);
+    assert_eq!(document["systems"].as_array().unwrap().len(), 1);
+    let rows = document["rows"].as_array().unwrap();
+    // Batches of two sizes, and replicas.
+    assert_eq!(rows.len(), 3, "{rows:?}");
+    for entry in rows.iter().flat_map(|row| row["entries"].as_array().unwrap()) {
+        assert!(entry["trouble"].is_null(), "{entry}");
+        assert!(entry["summary"]["records_per_s"]["median"].as_f64().unwrap() > 0.0, "{entry}");
+        // The servers were watched during the run.
+        assert!(entry["runs"][0]["server_cpu_us_per_record"].is_number(), "{entry}");
+    }
+    let page = std::fs::read_to_string(out.join("compare.md")).unwrap();
+    assert!(page.contains("| Quorate, 64 records a request |"), "{page}");
+    assert!(std::fs::read_to_string(out.join("compare.svg")).unwrap().ends_with("</svg>\n"));
+    assert_eq!(std::fs::read_dir(&data).unwrap().count(), 0, "the servers' data is removed");
+}
+
+#[test]
+fn an_invalid_command_line_fails_as_in_quorate() {
+    let output = quorate_bench(&["append", "--clients", "0"]).output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+    let failure: Value = serde_json::from_slice(&output.stderr).expect("an error as JSON");
+    assert!(failure["error"].to_string().contains("--clients"), "{failure}");
 }

@@ -92,6 +92,14 @@ impl Cluster {
         cluster
     }
 
+    /// Starts one node. It and all commands get these variables.
+    pub fn founded_in(environment: Vec<(&'static str, String)>) -> Self {
+        let mut cluster = Self::prepare(1);
+        cluster.prepare_node(1);
+        cluster.start_in(environment);
+        cluster
+    }
+
     /// Starts one node with this many groups, in a cluster whose id no other kind of cluster has.
     pub fn another(groups: u32) -> Self {
         let mut cluster = Self::prepare(1);
@@ -191,11 +199,11 @@ impl Cluster {
         }
     }
 
-    /// Starts all nodes, and waits until `quorate status` reports no problem.
+    /// Starts all nodes, and waits until `quorate status` reports no problem, and all replicas serve.
     fn start_all(&mut self) {
         (1..=self.nodes.len()).for_each(|node| self.start_node(node));
-        let whole = async || match self.quorate(&["status"]) {
-            output if output.status.success() => Ok(()),
+        let whole = async || match self.quorate(&["status", "--output", "json"]) {
+            output if output.status.success() && all_serve(&output.stdout) => Ok(()),
             output => Err(text(&output.stdout)),
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
@@ -482,6 +490,14 @@ impl Cluster {
             std::thread::sleep((waited / 5).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
         }
     }
+}
+
+/// Whether all replicas in a status have reached the format level at which they serve.
+fn all_serve(status: &[u8]) -> bool {
+    let status: serde_json::Value = serde_json::from_slice(status).expect("a status");
+    let nodes = status["nodes"].as_array().expect("a list");
+    let mut replicas = nodes.iter().filter_map(|node| node["groups"].as_array()).flatten();
+    replicas.all(|replica| replica["level"].as_u64() >= Some(quorate_proto::REQUIRED_LEVEL.into()))
 }
 
 /// `quorate`, not started yet.

@@ -1,13 +1,14 @@
 //! What the documentation mentions exists, and the reference page of commands matches `--help`.
 
+mod help;
+
 use std::{
     collections::BTreeSet,
-    fmt::Write as _,
     fs,
     path::{Path, PathBuf},
 };
 
-use clap::CommandFactory as _;
+use quorate_cluster::args::Cli;
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the crate is in the checkout").to_owned()
@@ -156,7 +157,10 @@ fn every_page_can_be_reached_from_the_manual() {
     assert!(lost.is_empty(), "no page links to {lost:#?}");
 }
 
-const COMMANDS: &str = "\
+/// The reference page of commands.
+const PAGE: &str = "docs/reference/commands.md";
+
+const INTRODUCTION: &str = "\
 # Commands
 
 The output of `quorate COMMAND --help` for each command. Every command also accepts the *Global options*, which
@@ -164,51 +168,6 @@ are listed once, at the top.
 
 This page is generated; [Developing](../internals/developing.md#the-manual) says how.
 ";
-
-/// A command and its subcommands, each with a heading.
-fn describe(command: &mut clap::Command, path: &str, page: &mut String) {
-    let path = if path.is_empty() {
-        "quorate".to_owned()
-    } else {
-        format!("{path} {}", command.get_name())
-    };
-    let help = command.clone().bin_name(&path).term_width(100).render_long_help().to_string();
-    // The global options are the same for every command.
-    let (own, rest) = match help.split_once("Global options:") {
-        Some((own, rest)) if path != "quorate" => (own.to_owned(), rest),
-        _ => (help.clone(), ""),
-    };
-    // After the options, which are indented, follow the command's examples and explanations.
-    let explanations =
-        rest.lines().skip(1).skip_while(|line| line.is_empty() || line.starts_with(' '));
-    let examples: Vec<&str> = explanations.collect();
-    let examples = match examples.join("\n").trim_end() {
-        "" => String::new(),
-        examples => format!("\n\n{examples}"),
-    };
-    let text = own.trim_end().lines().map(str::trim_end).collect::<Vec<_>>().join("\n");
-    write!(page, "\n## {path}\n\n```text\n{text}{examples}\n```\n").unwrap();
-    for below in command.get_subcommands_mut().filter(|below| below.get_name() != "help") {
-        describe(below, &path, page);
-    }
-}
-
-#[test]
-fn the_reference_page_of_commands_is_what_help_says() {
-    let mut page = COMMANDS.to_owned();
-    let mut command = quorate_cluster::args::Cli::command();
-    command.build();
-    describe(&mut command, "", &mut page);
-    let path = root().join("docs/reference/commands.md");
-    if std::env::var_os("UPDATE_GOLDEN").is_some() {
-        fs::write(&path, &page).unwrap();
-    }
-    let on_disk = fs::read_to_string(&path).unwrap();
-    assert!(
-        on_disk == page,
-        "docs/reference/commands.md is outdated; update it with UPDATE_GOLDEN=1"
-    );
-}
 
 #[test]
 fn every_name_in_the_table_of_clients_exists_in_that_client() {

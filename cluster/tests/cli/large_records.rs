@@ -2,7 +2,7 @@
 //!
 //! Values are compared with `assert!`, because `assert_eq!` would print them.
 
-use quorate_client::{Consistency, ErrorKind, MAX_RECORD_BYTES, MAX_SMALL_RECORD_BYTES};
+use quorate_client::{Consistency, ErrorKind, MAX_RECORD_BYTES};
 use quorate_local::noise;
 
 use crate::{
@@ -17,13 +17,6 @@ pub fn await_level(cluster: &Cluster) {
         let groups = node["groups"].as_array().expect("a list");
         groups.iter().all(|group| group["level"] == node["supported_level"])
     });
-}
-
-/// The nodes of release 0.9.0, without logs. They stay at its format level.
-pub fn cluster_of_level_14() -> Cluster {
-    let mut cluster = Cluster::unpacked("empty-0.9.0");
-    cluster.start_in(vec![("QUORATE_UPGRADE_HOLD", "true".to_owned())]);
-    cluster
 }
 
 fn words(line: &str) -> Vec<&str> {
@@ -112,12 +105,6 @@ fn a_large_dead_letter_gets_the_headers_that_fit_and_is_sent_back() {
 }
 
 #[test]
-fn below_format_level_15_a_dead_letter_stays_within_1_mib() {
-    let lines = format!("small\n{}\n", noise(1, MAX_SMALL_RECORD_BYTES));
-    assert_eq!(fail_all(&cluster_of_level_14(), &lines), [5, 0]);
-}
-
-#[test]
 fn an_outbox_keeps_the_largest_record_until_its_log_accepts_it() {
     let cluster = Cluster::of(1);
     await_level(&cluster);
@@ -151,37 +138,4 @@ fn a_mirror_and_a_restore_copy_the_largest_record_and_row() {
     await_level(&target);
     target.ok(&["restore", "--yes", "--from", &archive]);
     assert!(has_copies(&target, &value));
-}
-
-#[test]
-fn a_mirror_below_format_level_15_says_which_record_needs_the_upgrade() {
-    let source = Site::with_groups(2);
-    fill(&source);
-    let mirror = Site::of(cluster_of_level_14(), "");
-    mirror.ok(&["mirror", "create", "dr", "--from", &source.profile, "--logs", "big/log"]);
-    let _runner = mirror.run("dr", &source, &[]);
-    mirror.wait("the problem", |mirror| {
-        let status = text(&mirror.quorate(&words("mirror status dr")).stdout);
-        ["offset 1 of log", "big/log", "version 0.10.0"].iter().all(|part| status.contains(part))
-    });
-    assert_eq!(mirror.ok(&words("read big/log --consistency eventual")), "first\n");
-}
-
-#[test]
-fn a_restore_below_format_level_15_is_refused_before_it_writes() {
-    let source = Cluster::another(2);
-    fill(&source);
-    feed(&source, "append small --create", &noise(3, MAX_SMALL_RECORD_BYTES));
-    let archive = source.path("archive").display().to_string();
-    source.ok(&["archive", "run", "--once", "--to", &archive]);
-    let target = cluster_of_level_14();
-    for log in ["big/log", "big/table"] {
-        let message = target.fails(&["restore", "--yes", "--from", &archive, "--logs", log], 1);
-        for part in [&format!("offset 1 of log {log:?}"), "version 0.10.0", "nothing was written"] {
-            assert!(message.contains(part), "no {part:?} in {message}");
-        }
-        target.fails(&["log", "describe", log], 1);
-    }
-    target.ok(&["restore", "--yes", "--from", &archive, "--logs", "small"]);
-    assert_eq!(target.next_offset("small"), 1);
 }

@@ -37,7 +37,6 @@ mod placement_services;
 mod placement_status;
 mod protection;
 mod proxy;
-mod released;
 mod restore;
 mod retention;
 mod retries;

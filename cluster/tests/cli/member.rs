@@ -10,9 +10,12 @@ use std::{
     thread,
 };
 
+use quorate_client::{Admin, Error, Members};
+
 use crate::{
     advice::{command_in, quoted_command},
     cluster::{self, Cluster, text},
+    sites::block_on,
 };
 
 /// The ids of the voters and of the learners.
@@ -180,16 +183,7 @@ fn several_nodes_are_removed_together_or_not_at_all() {
 
 #[test]
 fn a_node_leaves_the_highest_group_first() {
-    leaves_the_highest_group_first("groups = 2\n", true);
-}
-
-#[test]
-fn at_a_lower_format_level_the_command_changes_each_group() {
-    leaves_the_highest_group_first("groups = 2\nupgrade.hold = true\n", false);
-}
-
-fn leaves_the_highest_group_first(settings: &str, is_recorded: bool) {
-    let mut cluster = Cluster::configured(3, settings);
+    let mut cluster = Cluster::configured(3, "groups = 2\n");
     cluster.prepare_node(4);
     cluster.start_node(4);
     let at4 = place(&cluster, 4);
@@ -199,7 +193,7 @@ fn leaves_the_highest_group_first(settings: &str, is_recorded: bool) {
 
     let log = |node| std::fs::read_to_string(cluster.path(&format!("node{node}.log"))).unwrap();
     let logs: String = (1..=4).map(log).collect();
-    assert_eq!(logs.contains("the members' goals were changed"), is_recorded);
+    assert!(logs.contains("the members' goals were changed"), "{logs}");
     for removal in ["remove={3}", "remove={2}"] {
         let mut changes: Vec<&str> = logs.lines().filter(|line| line.contains(removal)).collect();
         // Each line begins with its time.
@@ -207,6 +201,35 @@ fn leaves_the_highest_group_first(settings: &str, is_recorded: bool) {
         assert!(changes.first().expect(&logs).contains("group=1"), "{changes:#?}");
         assert!(changes.last().expect(&logs).contains("group=0"), "{changes:#?}");
     }
+}
+
+/// Earlier releases changed one group after the other, so their data can be in these states.
+#[test]
+fn repeating_the_command_finishes_a_change_that_has_reached_only_group_0() {
+    let mut cluster = Cluster::configured(3, "groups = 2\n");
+    cluster.prepare_node(4);
+    cluster.start_node(4);
+    let (peer, address) = (cluster.peer_address(4), cluster.address(4));
+    in_group_0(&cluster, async |admin| admin.add_learner(0, 4, &peer, &address).await);
+    cluster.ok(&with_place(&["member", "add", "4", "--timeout", "60s"], &place(&cluster, 4)));
+    assert_eq!(members(&cluster), ([1, 2, 3, 4].repeat(2), vec![]));
+
+    in_group_0(&cluster, async |admin| admin.change_members(0, &[], &[3], None).await);
+    cluster.ok(&["member", "remove", "3", "--timeout", "60s"]);
+    assert_eq!(members(&cluster), ([1, 2, 4].repeat(2), vec![]));
+}
+
+/// Makes node 1 the leader of group 0, and repeats a change there until it succeeds.
+fn in_group_0(cluster: &Cluster, change: impl AsyncFn(&Admin) -> Result<Members, Error>) {
+    cluster.wait("the change in group 0", |cluster| {
+        let leads = cluster.quorate(&["member", "lead", "1", "--group", "0"]).status.success();
+        leads
+            && block_on(async {
+                let client = cluster.client();
+                let node = client.node_at(&cluster.address(1)).expect("an address");
+                change(&client.admin(&node)).await.is_ok()
+            })
+    });
 }
 
 #[test]

@@ -34,8 +34,17 @@ impl Clock {
     }
 
     pub fn set(&self, day: u64) {
+        self.move_by('+', day);
+    }
+
+    /// Sets it to this many days ago.
+    pub fn set_back(&self, days: u64) {
+        self.move_by('-', days);
+    }
+
+    fn move_by(&self, sign: char, days: u64) {
         let new = self.offset.with_extension("new");
-        fs::write(&new, format!("+{}\n", day * 86_400)).expect("a file");
+        fs::write(&new, format!("{sign}{}\n", days * 86_400)).expect("a file");
         fs::rename(&new, &self.offset).expect("a file");
     }
 

@@ -1,8 +1,15 @@
-//! `quorate upgrade check` on the status pages of real nodes.
+//! `quorate upgrade check` on the status pages of real nodes, and on those of earlier releases.
 
-use std::{fs, process::Output};
+use std::{
+    fs,
+    io::{BufRead as _, BufReader, Write as _},
+    net::TcpListener,
+    process::Output,
+    thread,
+};
 
 use rustix::fs::{CWD, RenameFlags, renameat_with};
+use serde_json::{Value, json};
 
 use crate::cluster::{self, Cluster, text};
 
@@ -88,4 +95,60 @@ fn nothing_approves_the_restart_of_a_node_that_cannot_put_its_files_back() {
     }
     passes(&cluster, &[]);
     cluster.ok(&["verify", "--deep"]);
+}
+
+/// Runs the check on a page that says that the only node of the cluster runs this version.
+fn check_as_release(cluster: &Cluster, version: &str, endpoints: &str) -> Output {
+    let status = cluster.json(&["status"]);
+    let replica = json!({ "group": 0, "role": "leader", "age_ms": 0 });
+    let node = json!({
+        "id": 1,
+        "client": cluster.address(1),
+        "answers": true,
+        "version": version,
+        "groups": [replica],
+    });
+    let id = &status["nodes"][0]["cluster_id"];
+    let page = serve_once(json!({ "cluster": id, "nodes": [node], "alarms": [] }));
+    let args = ["upgrade", "check", "--status-pages", &page];
+    cluster::program(endpoints, &args).output().expect("quorate runs")
+}
+
+/// Answers one request with this page, and returns the address for that.
+fn serve_once(page: Value) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("an address").to_string();
+    thread::spawn(move || {
+        let (mut stream, _) = listener.accept().expect("a connection");
+        let mut request = BufReader::new(&stream).lines();
+        request.find(|line| line.as_ref().expect("a request").is_empty());
+        let body = page.to_string();
+        write!(stream, "HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+            .expect("the check waits for its answer");
+    });
+    address
+}
+
+#[test]
+fn the_nodes_of_an_older_release_have_to_stop_together() {
+    let cluster = Cluster::of(1);
+    let output = check_as_release(&cluster, "0.9.0", cluster.endpoints());
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let advice =
+        "too old for a rolling upgrade. Stop all nodes, and start them with the new release";
+    assert!(text(&output.stdout).contains(advice), "{output:?}");
+}
+
+#[test]
+fn the_levels_of_the_previous_release_are_read_from_its_own_nodes() {
+    let cluster = Cluster::of(1);
+    let other = Cluster::another(1);
+    // An empty variable counts as unset, as in the chart's job.
+    for (endpoints, warns) in [(cluster.endpoints(), false), ("", false), (other.endpoints(), true)]
+    {
+        let output = check_as_release(&cluster, "0.10.0", endpoints);
+        assert!(output.status.success(), "{output:?}");
+        let said = text(&output.stderr);
+        assert_eq!(said.contains("levels were not checked"), warns, "{endpoints}: {said}");
+    }
 }

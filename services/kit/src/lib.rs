@@ -3,6 +3,7 @@
 //! | module | holds |
 //! |---|---|
 //! | [`options`], [`endpoints`], [`profile`], [`other_sites`] | which cluster to use, and with which credentials |
+//! | [`startup`] | what a program does around a command: parsing, the runtime, the exit code |
 //! | [`sdk`] | the client SDK, set up from those options |
 //! | [`service`] | the runtime of services: log, metrics, probes, a graceful stop |
 //! | [`exit`], [`detail`] | exit codes and error messages, for people and for programs |
@@ -40,6 +41,7 @@ pub mod profile;
 pub mod sdk;
 pub mod service;
 pub mod shell;
+pub mod startup;
 pub mod target;
 pub mod transactions;
 pub mod ttl;

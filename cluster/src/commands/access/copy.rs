@@ -19,7 +19,7 @@ pub async fn run(
     output: Output,
 ) -> Result<Exit, Failure> {
     let other = profile::other_site(&args.from, global).await;
-    let other = other.and_then(|other| Access::new(&other, output));
+    let other = other.and_then(|other| Access::new(&other));
     let other = other.map_err(|failure| failure.at("--from"))?;
     access.check_may_copy().await?;
     let source = other.snapshot().await.map_err(|failure| {

@@ -14,11 +14,6 @@ pub fn add(
     logins: &[LoginText],
     table: &GetAccessResponse,
 ) -> Result<(), Failure> {
-    // An earlier release would store the login as a token that nobody has.
-    if !logins.is_empty() && !table.allows_logins {
-        return Err(Failure::refused("a login needs format level 15; nothing was changed")
-            .advise("upgrade all nodes; if one has upgrade.hold, run quorate upgrade finish"));
-    }
     for login in logins {
         principal.add_login(login.resolve(&table.issuers)?, Login::NEVER_EXPIRES);
     }

@@ -37,7 +37,7 @@ pub async fn run(
     global: &Global,
     output: Output,
 ) -> Result<Exit, Failure> {
-    let access = Access::new(global, output)?;
+    let access = Access::new(global)?;
     match command {
         AccessCommand::List => list(&access, output).await?,
         AccessCommand::Show { name } => show(&access, name, output).await?,

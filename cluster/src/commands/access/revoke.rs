@@ -36,7 +36,7 @@ pub async fn at_other_sites<T>(
     let Some(Taken { withdrawal, command }) = taken.filter(|_| !is_refused) else {
         return Elsewhere::default();
     };
-    let elsewhere = Elsewhere::withdraw(global, output, &withdrawal, &command).await;
+    let elsewhere = Elsewhere::withdraw(global, &withdrawal, &command).await;
     elsewhere.print(output);
     elsewhere
 }

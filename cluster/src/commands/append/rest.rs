@@ -21,10 +21,10 @@ pub(super) struct Rest {
     pub partitions: u32,
     /// Those that have not acknowledged their part, and the part's sequence in each.
     pub missing: BTreeMap<u32, u64>,
-    /// By which they recognise their part. Release 0.9.0 printed neither this nor the sequences.
-    pub producer: Option<ProducerId>,
-    /// Of the topic's name. Release 0.9.0 did not print it.
-    pub topic_crc32c: Option<u32>,
+    /// By which they recognise their part.
+    pub producer: ProducerId,
+    /// Of the topic's name.
+    pub topic_crc32c: u32,
 }
 
 impl Rest {
@@ -32,10 +32,10 @@ impl Rest {
     pub fn parse(text: &str) -> Option<Self> {
         let mut sections = text.splitn(3, '+');
         let text = sections.next()?;
-        let producer = sections.next().map(str::parse).transpose().ok()?;
-        let topic_crc32c = sections.next().map(|hex| u32::from_str_radix(hex, 16));
+        let producer = sections.next()?.parse().ok()?;
+        let topic_crc32c = u32::from_str_radix(sections.next()?, 16).ok()?;
         let part = |field: &str| {
-            let (index, sequence) = field.split_once('.').unwrap_or((field, "0"));
+            let (index, sequence) = field.split_once('.')?;
             Some((index.parse().ok()?, sequence.parse().ok()?))
         };
         let mut fields = text.split('-');
@@ -46,7 +46,7 @@ impl Rest {
             partitions: fields.next()?.parse().ok()?,
             missing: fields.map(part).collect::<Option<_>>()?,
             producer,
-            topic_crc32c: topic_crc32c.transpose().ok()?,
+            topic_crc32c,
         };
         let highest = rest.missing.keys().last().copied().unwrap_or(0);
         (rest.records > 0 && highest < rest.partitions).then_some(rest)
@@ -54,7 +54,7 @@ impl Rest {
 
     /// Whether a run on this topic may have printed it.
     pub fn is_of(&self, topic: &str) -> bool {
-        self.topic_crc32c.is_none_or(|crc32c| crc32c == crc32c::crc32c(topic.as_bytes()))
+        self.topic_crc32c == crc32c::crc32c(topic.as_bytes())
     }
 
     /// Reads the input up to the batch's end, and returns the batch. It blocks.
@@ -81,8 +81,7 @@ impl fmt::Display for Rest {
             self;
         write!(f, "{first_record}-{records}-{crc32c:08x}-{partitions}")?;
         missing.iter().try_for_each(|(index, sequence)| write!(f, "-{index}.{sequence}"))?;
-        producer.iter().try_for_each(|id| write!(f, "+{id}"))?;
-        topic_crc32c.iter().try_for_each(|crc32c| write!(f, "+{crc32c:08x}"))
+        write!(f, "+{producer}+{topic_crc32c:08x}")
     }
 }
 
@@ -92,13 +91,6 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn a_value_of_release_0_9_0_has_no_producer() {
-        let rest = Rest::parse("17-3-0000beef-4-1-2").unwrap();
-        assert_eq!(rest.missing, BTreeMap::from([(1, 0), (2, 0)]));
-        assert_eq!(rest.producer, None);
-    }
-
     proptest! {
         #[test]
         fn what_is_printed_is_read_again(
@@ -106,10 +98,10 @@ mod tests {
             records in 1..u32::MAX,
             crc32c: u32,
             missing in proptest::collection::btree_map(0..9u32, any::<u64>(), 0..4),
-            id: Option<[u8; 16]>,
+            id: [u8; 16],
         ) {
-            let producer = id.map(ProducerId);
-            let topic_crc32c = id.map(|_| !crc32c);
+            let producer = ProducerId(id);
+            let topic_crc32c = !crc32c;
             let rest = Rest { first_record, records, crc32c, partitions: 9, missing, producer, topic_crc32c };
             prop_assert_eq!(Rest::parse(&rest.to_string()), Some(rest));
         }

@@ -164,7 +164,7 @@ impl Produced {
         // The turn depends only on the input, so that a resumed run divides the batch the same way.
         let mut parts = split_by_key(&batch.batch, partitions, batch.crc32c)?;
         parts.retain(|index, _| resumed.is_none_or(|rest| rest.missing.contains_key(index)));
-        let earlier_run = resumed.and_then(|rest| Some((rest.producer?, rest.missing.clone())));
+        let earlier_run = resumed.map(|rest| (rest.producer, rest.missing.clone()));
         let is_own = earlier_run.is_none();
         let (id, missing) = earlier_run.unwrap_or_else(|| {
             let next = parts.keys().map(|index| (*index, self.sequences.next_in(*index)));
@@ -178,8 +178,8 @@ impl Produced {
             crc32c: batch.crc32c,
             partitions,
             missing: missing.clone(),
-            producer: Some(id),
-            topic_crc32c: Some(crc32c::crc32c(topic.name().as_bytes())),
+            producer: id,
+            topic_crc32c: crc32c::crc32c(topic.name().as_bytes()),
         });
         let missing = &missing;
         let appends = parts.into_iter().map(|(index, part)| async move {

@@ -42,12 +42,8 @@ impl Work<'_> {
             return self.by_sequence(source, begin).await;
         };
         let checkpoint = match resume::checkpoint(client, args, id, begin).await {
-            // A cluster of an earlier release, or a search without permission to read.
-            Err(error)
-                if matches!(error.kind(), ErrorKind::NotAllowed | ErrorKind::Unsupported) =>
-            {
-                None
-            }
+            // The search needs the permission to read.
+            Err(error) if error.kind() == ErrorKind::NotAllowed => None,
             checkpoint => checkpoint?,
         };
         let Some(checkpoint) = checkpoint else {

@@ -42,7 +42,7 @@ const AUTHORITIES: &str = "ca.pem";
 /// # Errors
 /// A file can't be used or written, or what is wanted can't be issued.
 pub fn run(command: &CertCommand, global: &Global, output: Output) -> Result<Exit, Failure> {
-    let revocations = Revocations::new(global, output);
+    let revocations = Revocations::new(global);
     match command {
         CertCommand::Init(args) => init(args, output)?,
         CertCommand::Node(args) => {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_client::GetAccessResponse;
 use quorate_kit::{
-    access::{Access, RevokedCertificate, Withdrawal, has_action, is_removed},
+    access::{Access, RevokedCertificate, Withdrawal, is_removed},
     exit::{Exit, Failure},
     options::Global,
     output::Output,
@@ -21,6 +21,10 @@ use crate::{
         revoke::{Taken, at_other_sites, with_other_sites},
     },
 };
+
+/// What the revocation of a node's certificate doesn't cover.
+const NODE_REMARK: &str = "! clients still take its holder for a node until you replace the authority; \
+    see the manual, \"Rotating credentials\"";
 
 /// Revokes the certificate.
 ///
@@ -41,10 +45,11 @@ pub async fn run(
     let RevokedCertificate { principal, id } = &certificate;
     let is_node = principal == NODES_PRINCIPAL;
     let edit = |table: &GetAccessResponse| {
-        let remarks = if is_node { node_remarks(table)? } else { remarks(table, principal) };
+        let remarks =
+            if is_node { vec![NODE_REMARK.to_owned()] } else { remarks(table, principal) };
         Ok((RevokedCertificate::request(std::slice::from_ref(&certificate)), remarks))
     };
-    let updated = Access::new(global, output)?.update(None, edit).await;
+    let updated = Access::new(global)?.update(None, edit).await;
     // A node's certificate admits it only to its own cluster.
     let taken = (!is_node).then(|| Taken {
         withdrawal: Withdrawal::Certificate(certificate.clone()),
@@ -84,22 +89,6 @@ fn in_file(file: &Path) -> Result<RevokedCertificate, Failure> {
     Ok(RevokedCertificate { principal: principal.to_owned(), id: certificate.id.to_string() })
 }
 
-/// What the revocation of a node's certificate doesn't cover.
-fn node_remarks(table: &GetAccessResponse) -> Result<Vec<String>, Failure> {
-    // Logins need the same level. A leader of release 0.9.0 would store the revocation, and ignore it.
-    if !table.allows_logins {
-        let what = "revoking a node's certificate needs format level 15; nothing was revoked";
-        return Err(Failure::refused(what).advise(
-            "upgrade all nodes; if one has upgrade.hold, run quorate upgrade finish. Until then, use tls.crl",
-        ));
-    }
-    Ok(vec![
-        "! clients still take its holder for a node until you replace the authority; see the manual, \
-         \"Rotating credentials\""
-            .to_owned(),
-    ])
-}
-
 /// What the revocation doesn't cover in the cluster with this table.
 fn remarks(table: &GetAccessResponse, name: &str) -> Vec<String> {
     let mut remarks = Vec::new();
@@ -111,12 +100,6 @@ fn remarks(table: &GetAccessResponse, name: &str) -> Vec<String> {
     if !table.enforced && table.administrators.is_empty() {
         remarks.push(
             "! until you run quorate access enforce, its holder can call without any certificate"
-                .to_owned(),
-        );
-    }
-    if table.principals.iter().any(|principal| has_action(principal, "delegate")) {
-        remarks.push(
-            "Kafka gateways refuse it from release 0.9.0 on; earlier ones need --kafka-crl"
                 .to_owned(),
         );
     }

@@ -7,16 +7,11 @@ use std::{cell::OnceCell, path::Path};
 
 use quorate_client::{Admin, ErrorKind, Principal};
 use quorate_kit::{
-    access::Access,
-    exit::Failure,
-    options::Global,
-    output::{Output, units},
-    profile, sdk,
+    access::Access, exit::Failure, options::Global, output::units, profile, sdk, startup,
 };
 use quorate_tls::{certificate::Certificate, identity::Identity, presented::CertificateId};
 
 use super::{files, lists};
-use crate::commands::runtime;
 
 /// How long after a certificate's expiry the cluster is sure to remember its revocation.
 const REMEMBERED_S: u64 = 7 * 86_400;
@@ -45,14 +40,13 @@ enum Answer {
 /// Asks the cluster at most once, and only if its answer is needed.
 pub struct Revocations<'a> {
     global: &'a Global,
-    output: Output,
     answer: OnceCell<Result<Answer, Failure>>,
 }
 
 impl<'a> Revocations<'a> {
     /// `global` is not completed from the profile yet, because that may be unusable.
-    pub fn new(global: &'a Global, output: Output) -> Self {
-        Self { global, output, answer: OnceCell::new() }
+    pub fn new(global: &'a Global) -> Self {
+        Self { global, answer: OnceCell::new() }
     }
 
     /// The standing of the certificate in `file`.
@@ -90,7 +84,7 @@ impl<'a> Revocations<'a> {
     }
 
     fn in_cluster(&self, certificate: &Certificate) -> Standing {
-        match self.answer.get_or_init(|| runtime()?.block_on(self.ask())) {
+        match self.answer.get_or_init(|| startup::block_on(self.ask())) {
             Ok(answer) => answer.standing(certificate, units::now_ms() / 1000),
             Err(failure) => Standing::Unknown(failure.what.clone()),
         }
@@ -119,7 +113,7 @@ impl<'a> Revocations<'a> {
                 _ => Err(error),
             },
         };
-        Access::of(&client, self.output).ask(read).await
+        Access::of(&client).ask(read).await
     }
 }
 

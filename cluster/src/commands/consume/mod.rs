@@ -132,7 +132,7 @@ async fn open(
     global.other_sites.wait_for_switch = args.wait_for_switch;
     let builder = match scope {
         Scope::Log => sdk::builder(&global).on_notice(notice::listener("consume", output)),
-        Scope::Topic => sdk::builder(&global).on_notice(notice::topic_worker_listener(output)),
+        Scope::Topic => sdk::builder(&global),
     };
     let builder = builder.on_waiting(move |waiting| {
         if let Some(line) = explainer.explain(waiting).filter(|_| !is_open.load(Ordering::Relaxed))

@@ -26,6 +26,7 @@ use quorate_kit::{
     exit::Failure,
     options::Global,
     output::{Output, json_text},
+    startup,
 };
 use uuid::Uuid;
 
@@ -46,7 +47,7 @@ pub fn run(args: &DevArgs, global: &Global, output: Output) -> Result<(), Failur
     refuse_other_cluster(global)?;
     let timeout = global.given_timeout.unwrap_or(START_TIMEOUT);
     // The kernel kills a server when the thread that started it exits, so this thread starts them all.
-    let exit_code = super::runtime()?.block_on(Box::pin(session(args, timeout, output)))?;
+    let exit_code = startup::block_on(Box::pin(session(args, timeout, output)))?;
     if exit_code != 0 {
         // The application's codes are not among those of `Exit`. Everything is cleaned up by now.
         std::process::exit(exit_code);

@@ -90,26 +90,6 @@ fn asked(args: &SetRetentionArgs, old: RetentionPolicy) -> Result<RetentionPolic
     Ok(given)
 }
 
-/// For nodes before release 0.10.0, whose previews don't count the held records.
-async fn note_holds(client: &Client, log: &str, output: Output) {
-    let holders = match client.cursors(log).await {
-        Ok(mut cursors) => {
-            cursors.retain(|cursor| cursor.hold.is_some() && cursor.behind_records > 0);
-            match cursors.as_slice() {
-                [] => return,
-                [only] => format!("the cursor {:?} holds", only.name),
-                several => format!("{} cursors hold", several.len()),
-            }
-        }
-        // The preview needs no permission to see cursors.
-        Err(error) => format!("cursors may hold (they can't be listed: {})", error.message()),
-    };
-    output.note(&format!(
-        "the count leaves out the records that {holders}. The limits apply to those too, once they \
-         are acknowledged or exceed the hold"
-    ));
-}
-
 /// How many records only holds keep after `policy` was set. A failure doesn't undo that change.
 async fn count_held(
     client: &Client,
@@ -161,9 +141,6 @@ pub(super) async fn run(
     };
     if !dry_run {
         super::tables::note_retention(&log, output);
-    }
-    if *dry_run && new.is_some() && held_records.is_none() {
-        note_holds(client, name, output).await;
     }
     let (go, removed) = (first_kept_offset.saturating_sub(log.start_offset), removed(old, new));
     let document = serde_json::json!({

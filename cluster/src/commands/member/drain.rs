@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_client::ErrorKind;
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 use serde::Serialize;
 
@@ -28,22 +27,14 @@ pub(super) async fn run(args: &DrainArgs, global: &Global, output: Output) -> Re
     if let Some(node) = up.iter().find(|node| node.id == args.id) {
         node.admin.drain(time, args.force).await?;
     } else {
-        let unanswered = || {
-            Failure::refused(format!("no node with the id {} answers", args.id))
-                .advise("quorate member list shows the nodes")
-        };
         let mut groups = answered(&answers).flat_map(|status| &status.groups);
         if !groups.any(|group| group.voters.contains(&args.id) || group.learners.contains(&args.id))
         {
-            return Err(unanswered());
+            return Err(Failure::refused(format!("no node with the id {} answers", args.id))
+                .advise("quorate member list shows the nodes"));
         }
         // Its peers may still reach it.
-        match any.admin.drain_member(args.id, time, args.force).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => {
-                return Err(unanswered().because(Some(&error)));
-            }
-            drained => drained?,
-        }
+        any.admin.drain_member(args.id, time, args.force).await?;
     }
     output.answer(&Document { node: args.id, drained: !args.end }, || match args.end {
         true => format!("node {} is back in service\n", args.id),

@@ -14,7 +14,7 @@ use quorate_proto::admin::v1::{
 use super::{
     CHECK_EVERY, Group,
     groups::{Leader, may_change},
-    is_in, members, stepwise,
+    is_in, members, strays,
 };
 
 const REPORT_EVERY: Duration = Duration::from_secs(5);
@@ -45,40 +45,35 @@ impl Wanted {
     pub(super) async fn carry_out(&self, groups: &[Group]) -> Result<Vec<Group>, Failure> {
         let first = &groups[0];
         let members = members(groups).await?;
-        // A change group by group can leave a node behind that group 0 doesn't list, and that
-        // therefore can't get a goal.
         let is_stray = |node: &u64| !is_in(*node)(&members[0]) && members.iter().any(is_in(*node));
-        if self.remove.iter().any(is_stray) || !self.record(first).await? {
-            stepwise::change_groups(self, groups).await?;
-            return Ok(groups.iter().map(|group| first.sibling(group.number)).collect());
+        let (stray, listed): (Vec<u64>, Vec<u64>) = self.remove.iter().copied().partition(is_stray);
+        let goals = Self { add: self.add.clone(), remove: listed, within: self.within };
+        goals.record(first).await?;
+        let count = goals.wait(first, self.within.saturating_mul(groups.len() as u32)).await?;
+        let groups: Vec<Group> = (0..count).map(|number| first.sibling(number)).collect();
+        for node in stray {
+            strays::remove(node, &groups, self.within).await?;
         }
-        let count = self.wait(first, self.within.saturating_mul(groups.len() as u32)).await?;
-        Ok((0..count).map(|number| first.sibling(number)).collect())
+        Ok(groups)
     }
 
     /// With placement: returns when the cluster has the change, and a new node has caught up with
     /// group 0. The replicas move afterwards.
     pub(super) async fn hand_to_placement(&self, first: &Group) -> Result<(), Failure> {
-        if !self.record(first).await? {
-            return stepwise::change_duties(self, first).await;
-        }
+        self.record(first).await?;
         let Some(new) = &self.add else { return Ok(()) };
         let caught_up = first.wait_until_caught_up(new.node_id, self.within).await;
         caught_up.map_err(|failure| failure.at("the change is recorded, but not finished"))
     }
 
-    /// Returns false if the cluster's release or format level has no goals.
-    async fn record(&self, first: &Group) -> Result<bool, Failure> {
+    async fn record(&self, first: &Group) -> Result<(), Failure> {
         let record = async |leader: &Leader| {
             let request = SetMemberGoalsRequest {
                 add: self.add.clone(),
                 remove: self.remove.clone(),
                 withdraw: Vec::new(),
             };
-            match leader.admin.set_member_goals(request).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => Ok(false),
-                answer => answer.map(|_| true),
-            }
+            leader.admin.set_member_goals(request).await.map(drop)
         };
         first.ask_leader(record).await
     }
@@ -181,7 +176,6 @@ fn obstacle_of(goal: &MemberGoal) -> &str {
 pub(super) async fn remark_on_open_goals(leader: &Admin, output: Output) {
     let goals = match leader.member_goals().await {
         Ok(now) => now.goals,
-        Err(error) if error.kind() == ErrorKind::Unsupported => return,
         Err(error) => return output.remark(&format!("changes in progress are not shown: {error}")),
     };
     for goal in &goals {

@@ -37,7 +37,7 @@ pub struct Leader {
     /// Its commit index.
     committed: u64,
     /// For each other node, the log index up to which its log matches.
-    pub(super) matched: BTreeMap<u64, u64>,
+    matched: BTreeMap<u64, u64>,
 }
 
 /// The result of asking for the placement once.

@@ -1,8 +1,7 @@
 //! `quorate member`: the nodes of the cluster.
 //!
 //! A command has its change recorded in group 0 as the members' goals ([`goals`]), and waits while the
-//! cluster carries it out. With placement, it watches the moves ([`placed`]). Below format level 15,
-//! the command takes the steps itself ([`stepwise`]).
+//! cluster carries it out. With placement, it watches the moves ([`placed`]).
 
 mod drain;
 mod goals;
@@ -10,7 +9,7 @@ mod groups;
 mod lead;
 mod placed;
 mod remove;
-mod stepwise;
+mod strays;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -174,6 +174,7 @@ mod tests {
             group: i as u32,
             role: role.into(),
             term: 3,
+            level: 1,
             leader: Some(LeaderHint {
                 node_id: 1,
                 address: "http://127.0.0.1:7101".into(),

@@ -207,8 +207,7 @@ fn freshness(listed: &Listed<'_>) -> Table {
                 0 => "-".into(),
                 n => n.into(),
             },
-            // 0 comes from a release without levels, which is at the first.
-            group.level.max(1).into(),
+            group.level.into(),
         ]);
     }
     table

@@ -122,7 +122,7 @@ async fn delete_row(
             match attempt(Some(guess)).await {
                 Err(error) if error.effect() == Effect::None => match error.kind() {
                     ErrorKind::KeyMismatch => {}
-                    ErrorKind::NotAllowed | ErrorKind::Unsupported => break,
+                    ErrorKind::NotAllowed => break,
                     _ if error.reason() == Some(&ErrorReason::Partitioned) => break,
                     _ => return Err(error),
                 },

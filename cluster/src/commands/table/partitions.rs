@@ -14,7 +14,7 @@ use crate::{
     commands::{read::remark_header, topic::render::numbered},
 };
 
-/// The table that a keyed command names. It covers a whole topic also on nodes of release 0.9.0.
+/// The table that a keyed command names. The lookup reaches a topic's other partitions while partition 0 has no leader.
 pub(super) fn table(client: &Client, name: &str, partition: Option<u32>) -> Table {
     match partition {
         Some(index) => client.table(name).partition(index),

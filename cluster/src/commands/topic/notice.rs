@@ -1,8 +1,8 @@
 //! The notice that a command's log is one partition of several, or that it leaves out compacted keys.
 //!
-//! The answers to reads and claims say so themselves, and reach the [`listener`]. Other answers don't, nor do any from
-//! nodes of release 0.9.0, so a lookup runs next to the command. If it fails, the command is unaffected: it may need
-//! neither a majority nor the permission to describe the log.
+//! The answers to reads and claims say so themselves, and reach the [`listener`]. Other answers don't, so a lookup runs
+//! next to the command. If it fails, the command is unaffected: it may need neither a majority nor the permission to
+//! describe the log.
 
 use std::{pin::pin, sync::Mutex, time::Duration};
 
@@ -50,27 +50,15 @@ pub fn listener(instead: &'static str, output: Output) -> impl Fn(&Notice) + Sen
                     "consume" => "a topic's worker gets them: see `quorate topic consume --help`",
                     _ => "to include them, add --compacted",
                 };
-                leaves_out_compacted(log, remedy)
+                format!(
+                    "this command leaves out the keys that compaction has kept in {log}; {remedy}"
+                )
             }
             // The keyed commands name unanswered partitions in their results.
             _ => return,
         };
         give(notice, output);
     }
-}
-
-/// Like [`listener`], for `quorate topic consume`.
-pub fn topic_worker_listener(output: Output) -> impl Fn(&Notice) + Send + Sync {
-    move |Notice { log, kind, .. }| {
-        if *kind == NoticeKind::SkipsCompacted {
-            let remedy = "it gets them only once the upgrade to release 0.10.0 is finished";
-            give(leaves_out_compacted(log, remedy), output);
-        }
-    }
-}
-
-fn leaves_out_compacted(log: &str, remedy: &str) -> String {
-    format!("this command leaves out the keys that compaction has kept in {log}; {remedy}")
 }
 
 const COVERS_ONE: &str = "this command covers only that one";

@@ -14,6 +14,7 @@ use serde::Serialize;
 use super::{
     obstacles::{self, Obstacle, Plan},
     page::{self, Address, Overview},
+    releases,
 };
 use crate::args::UpgradeCheckArgs;
 
@@ -22,12 +23,18 @@ const ASK_EVERY: Duration = Duration::from_secs(1);
 
 const WAY_PAST: &str = "if this upgrade is the repair, skip the check: with Helm, add --no-hooks";
 
+/// The Helm chart runs the check without credentials, so this can't be an obstacle.
+const LEVELS_UNKNOWN: &str = "the format levels were not checked, because no node shows its status to \
+    this caller. If a node has upgrade.hold, run quorate upgrade finish before you begin";
+
 #[derive(Serialize)]
 struct Document {
     safe: bool,
     /// The cluster has fewer than three voters, so appends pause during each restart.
     pauses: bool,
     obstacles: Vec<ShownObstacle>,
+    /// What could not be checked.
+    warnings: Vec<&'static str>,
 }
 
 #[derive(Serialize)]
@@ -38,7 +45,7 @@ struct ShownObstacle {
 }
 
 impl Document {
-    fn of(pages: &[Overview], found: &BTreeSet<Obstacle>) -> Self {
+    fn of(pages: &[Overview], found: &BTreeSet<Obstacle>, warnings: Vec<&'static str>) -> Self {
         let shown = |obstacle: &Obstacle| ShownObstacle {
             kind: obstacle.kind(),
             text: obstacle.to_string(),
@@ -48,6 +55,7 @@ impl Document {
             safe: found.is_empty(),
             pauses: pages.iter().any(obstacles::is_too_small),
             obstacles: found.iter().map(shown).collect(),
+            warnings,
         }
     }
 
@@ -89,10 +97,19 @@ pub(super) async fn run(
     loop {
         let Answers { pages, failures } = ask(&addresses, tls.as_ref()).await;
         // Every page counts, because a node may reach fewer members than the others do.
-        let found: BTreeSet<Obstacle> =
+        let mut found: BTreeSet<Obstacle> =
             pages.iter().flat_map(|page| obstacles::find(page, plan)).collect();
+        let mut warnings = Vec::new();
+        if let Some(page) = pages.iter().find(|page| releases::may_be_held(page)) {
+            let is_at_endpoints = args.status_pages.is_empty() || global.given_endpoints.is_some();
+            let statuses = releases::statuses(page, global, is_at_endpoints).await?;
+            if statuses.is_empty() {
+                warnings.push(LEVELS_UNKNOWN);
+            }
+            found.extend(releases::unfinished(&statuses));
+        }
         let is_safe = !pages.is_empty() && found.is_empty();
-        let needs_operator = found.iter().any(|found| matches!(found, Obstacle::StillMember(_)));
+        let needs_operator = found.iter().any(Obstacle::needs_operator);
         if !is_safe && !needs_operator && began.elapsed() < args.wait {
             tokio::time::sleep(ASK_EVERY).await;
             continue;
@@ -104,7 +121,10 @@ pub(super) async fn run(
                  if they serve HTTP on another port, give their addresses with --status-pages; {WAY_PAST}"
             )));
         }
-        let document = Document::of(&pages, &found);
+        let document = Document::of(&pages, &found, warnings);
+        for warning in &document.warnings {
+            output.note(&format!("warning: {warning}"));
+        }
         // With --status-pages, the global options may not lead to this cluster, so advice must not repeat them.
         let printed = if args.status_pages.is_empty() {
             output.answer(&document, || document.text())

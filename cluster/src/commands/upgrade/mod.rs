@@ -2,11 +2,13 @@
 //!
 //! - `check`: the command that says whether an upgrade can begin.
 //! - `page`: reads a node's status page.
+//! - `releases`: which releases and format levels a rolling upgrade can start from.
 //! - `obstacles`: decides from what such a page shows.
 
 mod check;
 mod obstacles;
 mod page;
+mod releases;
 
 use quorate_kit::{exit::Failure, options::Global, output::Output};
 use serde::Serialize;

@@ -8,11 +8,15 @@ use std::{
 };
 
 use quorate_proto::{
+    REQUIRED_LEVEL,
     groups::name_groups,
     stopping::{Problem, Voter},
 };
 
-use super::page::{Node, Overview, Role};
+use super::{
+    page::{Node, Overview, Role},
+    releases::{self, STOP_AND_START},
+};
 
 /// A replica whose state is at most this old has caught up, as for `/readyz`.
 const CAUGHT_UP_MS: u64 = 1_000;
@@ -51,6 +55,10 @@ impl fmt::Display for Member {
 /// A reason not to begin.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
+    /// It runs this version, which is from before the previous release.
+    OldRelease(Member, String),
+    /// These groups have not finished an earlier upgrade.
+    LowLevel(Vec<u32>),
     StillMember(Member),
     Down(Member),
     Damaged(Member),
@@ -68,9 +76,16 @@ pub enum Obstacle {
 }
 
 impl Obstacle {
+    /// Whether it can't go away during a wait.
+    pub fn needs_operator(&self) -> bool {
+        matches!(self, Self::OldRelease(..) | Self::StillMember(_))
+    }
+
     /// A stable name for programs.
     pub fn kind(&self) -> &'static str {
         match self {
+            Self::OldRelease(..) => "release_too_old",
+            Self::LowLevel(_) => "upgrade_unfinished",
             Self::StillMember(_) => "still_member",
             Self::Down(_) => "node_down",
             Self::Damaged(_) => "data_damaged",
@@ -90,6 +105,8 @@ impl Obstacle {
     /// What the operator can do.
     pub fn action(&self) -> String {
         match self {
+            Self::OldRelease(..) => format!("{STOP_AND_START}."),
+            Self::LowLevel(_) => "Finish the last upgrade first: quorate upgrade finish".to_owned(),
             Self::StillMember(node) => {
                 format!("Remove it first: quorate member remove {}", node.id)
             }
@@ -120,6 +137,12 @@ impl Obstacle {
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::OldRelease(node, version) => {
+                write!(f, "{node} runs {version}, which is too old for a rolling upgrade")
+            }
+            Self::LowLevel(groups) => {
+                write!(f, "the format level of {} is below {REQUIRED_LEVEL}", name_groups(groups))
+            }
             Self::StillMember(node) => {
                 write!(f, "{node} would be stopped permanently, but is still a member")
             }
@@ -173,8 +196,17 @@ fn members_by_group(page: &Overview) -> BTreeMap<u32, BTreeSet<u64>> {
     replicas.map(|replica| (replica.group, all.clone())).collect()
 }
 
-/// All reasons not to begin.
+/// All reasons not to begin that a page shows.
 pub fn find(page: &Overview, plan: Plan<'_>) -> Vec<Obstacle> {
+    let old_release = |node: &Node| {
+        releases::too_old(node)
+            .map(|version| Obstacle::OldRelease(Member::of(node), version.into()))
+    };
+    let too_old: Vec<Obstacle> = page.nodes.iter().filter_map(old_release).collect();
+    // The other obstacles concern only restarts one by one.
+    if !too_old.is_empty() {
+        return too_old;
+    }
     let groups = members_by_group(page);
     if groups.is_empty() {
         return vec![Obstacle::NoCluster];
@@ -284,10 +316,12 @@ mod tests {
             id,
             client: format!("q-{}.q.svc:7101", id - 1),
             answers: true,
+            version: Some(env!("CARGO_PKG_VERSION").to_owned()),
             unreached: Vec::new(),
             groups: vec![replica(0, if id == 1 { Role::Leader } else { Role::Follower })],
         };
-        Overview { nodes: (1..=count).map(node).collect(), placement: None, alarms: Vec::new() }
+        let nodes = (1..=count).map(node).collect();
+        Overview { cluster: uuid::Uuid::nil(), nodes, placement: None, alarms: Vec::new() }
     }
 
     fn replica(group: u32, role: Role) -> Replica {
@@ -348,6 +382,16 @@ mod tests {
         assert_eq!(after(healthy(3), |page| page.alarms.push(drained)), ["node_drained"]);
         assert_eq!(after(healthy(3), |page| page.nodes[1].unreached.push(3)), ["node_unreached"]);
         assert_eq!(after(healthy(3), |page| page.nodes.clear()), ["no_cluster"]);
+    }
+
+    #[test]
+    fn a_rolling_upgrade_starts_only_from_the_previous_release() {
+        let with = |version: &str| {
+            after(healthy(3), |page| page.nodes[1].version = Some(version.to_owned()))
+        };
+        assert_eq!(with("0.9.0"), ["release_too_old"]);
+        assert_eq!(with("0.10.0"), NONE);
+        assert_eq!(with("0.10.1-rc1"), NONE);
     }
 
     #[test]

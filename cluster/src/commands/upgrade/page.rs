@@ -19,6 +19,9 @@ use tokio::{
     time::timeout,
 };
 use tokio_rustls::TlsConnector;
+use uuid::Uuid;
+
+use super::releases::STOP_AND_START;
 
 /// The HTTP port of the packages and the chart.
 const USUAL_PORT: u16 = 7301;
@@ -32,9 +35,11 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Several times the page of 99 nodes with 1,024 groups each.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
 
-/// The parts of the page that the check needs. Release 0.8.0 has all that have no default.
+/// The parts of the page that the check needs. The pages of old releases must parse too, so that the check
+/// can say how to upgrade them.
 #[derive(Debug, Deserialize)]
 pub struct Overview {
+    pub cluster: Uuid,
     /// All members.
     pub nodes: Vec<Node>,
     pub placement: Option<Placement>,
@@ -47,6 +52,8 @@ pub struct Node {
     /// Its client address.
     pub client: String,
     pub answers: bool,
+    /// Its release, if it answers.
+    pub version: Option<String>,
     /// The nodes that run, but don't answer this one.
     #[serde(default)]
     pub unreached: Vec<u64>,
@@ -204,6 +211,9 @@ fn parse(answer: &Answer) -> io::Result<Overview> {
     match answer.status {
         200 => serde_json::from_str(&answer.body)
             .map_err(|why| io::Error::other(format!("its answer is not a status page: {why}"))),
+        404 => Err(io::Error::other(format!(
+            "it has no status page (HTTP status 404). Is it a node of release 0.1.0? {STOP_AND_START}"
+        ))),
         503 => Err(io::Error::other("the node is starting, or is in no cluster yet")),
         status => Err(io::Error::other(format!("it answers with HTTP status {status}"))),
     }
@@ -215,7 +225,8 @@ mod tests {
 
     use super::*;
 
-    const PAGE: &str = "{\"nodes\":[],\"placement\":null,\"alarms\":[]}";
+    const PAGE: &str =
+        r#"{"cluster":"4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10","nodes":[],"alarms":[]}"#;
 
     #[test]
     fn an_address_uses_tls_if_there_is_an_authority() {

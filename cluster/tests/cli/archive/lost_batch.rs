@@ -9,7 +9,7 @@ const GIVE_UP: [&str; 10] =
     ["log", "give-up", "clicks", "--from", "3", "--before", "4", "--yes", "--timeout", "60s"];
 
 /// Appends a batch to `clicks`, and damages it in the state and in the Raft log.
-pub fn lose_a_batch(cluster: &mut Cluster) {
+fn lose_a_batch(cluster: &mut Cluster) {
     let record = format!("{MARK}{}", quorate_local::noise(1, 3000));
     let output =
         cluster.quorate_with(&["append", "clicks", "--format", "whole"], record.as_bytes());

@@ -98,15 +98,6 @@ fn nobody_revokes_the_certificate_in_use_or_that_of_a_stronger_principal() {
 }
 
 #[test]
-fn revoking_a_certificate_needs_format_level_14() {
-    let cluster = Cluster::configured(1, "[upgrade]\nhold = true\n");
-    let revoke =
-        ["cert", "revoke", "--principal", "billing", "--id", "3fa2c1d0e4b5a697-4102444800"];
-    let refusal = cluster.fails(&revoke, 1);
-    assert!(refusal.contains("revoking a certificate needs level 14"), "{refusal}");
-}
-
-#[test]
 fn a_kafka_gateway_closes_the_connections_of_a_revoked_certificate() {
     let cluster = with_billing(1);
     let gateway = gateway_with_tls(&cluster);

@@ -103,15 +103,3 @@ fn a_copy_carries_logins_and_the_drill_reports_a_missing_issuer() {
     let read = with_token(&us, &token_file(&us, &issuer), &["log", "list"]);
     assert!(text(&read.stdout).contains("orders"), "{read:?}");
 }
-
-#[test]
-fn logins_and_prefixes_with_a_dash_wait_for_format_level_15() {
-    let issuer = Issuer::start().expect("a provider");
-    let mut cluster = Cluster::unpacked("empty-0.9.0");
-    let issuers = ("QUORATE_AUTH_ISSUERS", issuer.setting(0));
-    cluster.start_in(vec![("QUORATE_UPGRADE_HOLD", "true".to_owned()), issuers]);
-    for option in ["--login=test:sub=ann", "--allow=read:team-*"] {
-        let refusal = cluster.fails(&["access", "add", "pod", option], 1);
-        assert!(refusal.contains("level 15"), "{refusal}");
-    }
-}

@@ -5,7 +5,7 @@ use std::{io::Write as _, net::TcpListener};
 use kafka_protocol::{
     ResponseError,
     messages::{
-        ApiKey, ApiVersionsRequest, JoinGroupRequest, MetadataRequest,
+        ApiVersionsRequest, JoinGroupRequest, MetadataRequest,
         join_group_request::JoinGroupRequestProtocol,
     },
 };
@@ -124,7 +124,7 @@ fn a_gateway_whose_address_begins_to_refuse_is_evicted_and_returns_if_it_is_aliv
 }
 
 #[test]
-fn gateways_notice_other_options_and_older_releases() {
+fn gateways_notice_other_options() {
     let cluster = Cluster::of(1);
     let open = Gateway::start(&cluster, &[]);
     let strict = Gateway::start(&cluster, &["--require-token"]);
@@ -133,18 +133,4 @@ fn gateways_notice_other_options_and_older_releases() {
             gateway.process.output().unwrap().contains("has --require-token, so clients can stall")
         });
     }
-
-    let newest_produce = || {
-        let offered = open.connect().call(3, &ApiVersionsRequest::default()).api_keys;
-        offered.iter().find(|api| api.api_key == ApiKey::Produce as i16).unwrap().max_version
-    };
-    cluster.wait("Produce by id", |_| newest_produce() == 13);
-    // A gateway of version 0.8.0 publishes no options, and no topic ids.
-    cluster.wait("Produce by name", |_| {
-        // It is published again if the lease has lapsed in the meantime.
-        cluster.quorate(&["cursor", "delete", "_kafka/brokers", "options-2"]);
-        newest_produce() == 12
-    });
-    drop(strict);
-    cluster.wait("Produce by id again", |_| newest_produce() == 13);
 }

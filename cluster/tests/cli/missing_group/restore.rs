@@ -157,52 +157,6 @@ fn a_survivor_that_is_behind_is_forked_and_the_lost_records_can_be_salvaged() {
 }
 
 #[test]
-fn the_old_majority_serves_nothing_although_it_cannot_get_the_new_map() {
-    let mut cluster = with_logs();
-    let folder = cluster.path("archive").display().to_string();
-    let archive = ["archive", "run", "--to", &folder, "--once"];
-    cluster.ok(&archive);
-    let everywhere = ["append", "yonder", "--ack", "all-applied"];
-    assert!(cluster.quorate_with(&everywhere, b"kept").status.success());
-    lose_group(&mut cluster);
-    await_plan(&cluster);
-    cluster.ok(&RESTORE);
-    append(&cluster, "yonder", "forked");
-    // An archive that is not ahead of the survivor continues.
-    cluster.ok(&archive);
-    await_repair(&cluster);
-    cluster.ok(&["member", "remove", "4", "5", "--catch-up-timeout", "60s"]);
-
-    // Only node 3 knows of the restore, and group 0 has no majority.
-    (1..=3).for_each(|node| cluster.kill_node(node));
-    cluster.start_node(3);
-    let answers = |c: &Cluster, node| super::probe(c, node, "/metrics").contains("group=\"2\"");
-    cluster.wait("node 3", |c| answers(c, 3));
-    (4..=5).for_each(|node| cluster.start_node(node));
-    cluster.wait("the old replicas", |c| answers(c, 4) && answers(c, 5));
-    let old = format!("{},{}", cluster.address(4), cluster.address(5));
-    let assert_refused = || {
-        for command in ["fence", "read"] {
-            let output = program(&old, &[command, "yonder", "--timeout", "4s"]).output().unwrap();
-            assert!(!output.status.success(), "{output:?}");
-        }
-    };
-    assert_refused();
-
-    // Node 5 then has no map at all, and leaves the leadership to node 4.
-    (4..=5).for_each(|node| cluster.kill_node(node));
-    damage_replica(&cluster, 5, 0);
-    (4..=5).for_each(|node| cluster.start_node(node));
-    cluster.wait("node 5's wait for a repair", |c| {
-        answers(c, 4) && super::probe(c, 5, "/readyz").contains("repair of group 0")
-    });
-    assert_refused();
-
-    (1..=2).for_each(|node| cluster.start_node(node));
-    assert_eq!(cluster.ok(&["read", "yonder", "--timeout", "60s"]), "before\nkept\nforked\n");
-}
-
-#[test]
 fn only_an_administrator_restores_a_group_and_only_with_placement() {
     let cluster = Cluster::another(3);
     let root = add_root(&cluster);
@@ -265,50 +219,6 @@ fn the_archive_replaces_a_group_and_neither_it_nor_a_mirror_loses_records() {
     await_repair(&source);
     source.wait("a split", |c| c.quorate(&["group", "split", "--until", "3"]).status.success());
     assert_eq!(source.ok(&["read", "yonder"]), "before\nforked\n");
-}
-
-#[test]
-fn a_topic_without_a_survivor_gets_its_partitions_and_offsets_back_from_a_running_archive() {
-    let mut cluster = apart();
-    let gateway = Gateway::start(&cluster, &[]);
-    gateway.connect().create_topic(TOPIC, 6, &[]);
-    let logs: Vec<String> =
-        (0..6).map(|index| quorate_proto::topics::log_name(TOPIC, index)).collect();
-    let groups: Vec<u64> = logs.iter().map(|log| group_of(&cluster, log)).collect();
-    assert!(groups[0] == 2 && groups.contains(&1), "{groups:?}");
-    logs.iter().for_each(|log| append(&cluster, log, "first\nsecond"));
-    Member::new(gateway.connect(), "billing").commit(8, &[(0, 1, "")]).unwrap();
-    let folder = cluster.path("archive").display().to_string();
-    let archiver = start_archiver(&cluster, &folder);
-
-    (3..=5).for_each(|node| cluster.kill_node(node));
-    damage_replica(&cluster, 3, 2);
-    cluster.start_node(3);
-    fails_with(&cluster, &RESTORE, "no usable replica");
-    // As if the command with the archive had been killed after its first step.
-    cluster.ok(&[&RESTORE[..], &["--force"]].concat());
-    drop(archiver);
-    append(&cluster, "yonder", "created too early");
-    let once = ["archive", "run", "--to", &folder, "--once", "--timeout", "4s"];
-    fails_with(&cluster, &once, "group 2 is unavailable, so only");
-    cluster.ok(&[&RESTORE[..], &["--archive", &folder]].concat());
-    let _archiver = start_archiver(&cluster, &folder);
-
-    for log in &logs {
-        append(&cluster, log, "third");
-        assert_eq!(cluster.ok(&["read", log]), "first\nsecond\nthird\n");
-    }
-    cluster
-        .wait("the gateway", |_| super::kafka::ends(&mut gateway.connect(), &[TOPIC]) == [Ok(3)]);
-    let mut member = Member::new(gateway.connect(), "billing");
-    assert_eq!(member.offset(), 1);
-    member.commit(8, &[(0, 3, "")]).unwrap();
-    await_archive(&cluster, &folder);
-    let target = Cluster::another(1);
-    target.ok(&["restore", "--archive", &folder, "--logs", TOPIC, "--yes"]);
-    for log in &logs {
-        assert_eq!(target.ok(&["read", log]), "first\nsecond\nthird\n");
-    }
 }
 
 #[test]
@@ -387,4 +297,99 @@ fn a_mirror_copies_again_what_its_fork_lacks_although_the_survivor_crashes_at_ev
     copy.ok(&["mirror", "switch", "dr", "--from", &source.profile, "--timeout", "60s"]);
     append(&copy, "yonder", "written here");
     await_copy(&source, "yonder", &format!("{all}written here\n"));
+}
+
+mod long_running {
+    use super::*;
+    use crate::missing_group::{kafka, probe};
+
+    #[test]
+    fn the_old_majority_serves_nothing_although_it_cannot_get_the_new_map() {
+        let mut cluster = with_logs();
+        let folder = cluster.path("archive").display().to_string();
+        let archive = ["archive", "run", "--to", &folder, "--once"];
+        cluster.ok(&archive);
+        let everywhere = ["append", "yonder", "--ack", "all-applied"];
+        assert!(cluster.quorate_with(&everywhere, b"kept").status.success());
+        lose_group(&mut cluster);
+        await_plan(&cluster);
+        cluster.ok(&RESTORE);
+        append(&cluster, "yonder", "forked");
+        // An archive that is not ahead of the survivor continues.
+        cluster.ok(&archive);
+        await_repair(&cluster);
+        cluster.ok(&["member", "remove", "4", "5", "--catch-up-timeout", "60s"]);
+
+        // Only node 3 knows of the restore, and group 0 has no majority.
+        (1..=3).for_each(|node| cluster.kill_node(node));
+        cluster.start_node(3);
+        let answers = |c: &Cluster, node| probe(c, node, "/metrics").contains("group=\"2\"");
+        cluster.wait("node 3", |c| answers(c, 3));
+        (4..=5).for_each(|node| cluster.start_node(node));
+        cluster.wait("the old replicas", |c| answers(c, 4) && answers(c, 5));
+        let old = format!("{},{}", cluster.address(4), cluster.address(5));
+        let assert_refused = || {
+            for command in ["fence", "read"] {
+                let output =
+                    program(&old, &[command, "yonder", "--timeout", "4s"]).output().unwrap();
+                assert!(!output.status.success(), "{output:?}");
+            }
+        };
+        assert_refused();
+
+        // Node 5 then has no map at all, and leaves the leadership to node 4.
+        (4..=5).for_each(|node| cluster.kill_node(node));
+        damage_replica(&cluster, 5, 0);
+        (4..=5).for_each(|node| cluster.start_node(node));
+        cluster.wait("node 5's wait for a repair", |c| {
+            answers(c, 4) && probe(c, 5, "/readyz").contains("repair of group 0")
+        });
+        assert_refused();
+
+        (1..=2).for_each(|node| cluster.start_node(node));
+        assert_eq!(cluster.ok(&["read", "yonder", "--timeout", "60s"]), "before\nkept\nforked\n");
+    }
+
+    #[test]
+    fn a_topic_without_a_survivor_gets_its_partitions_and_offsets_back_from_a_running_archive() {
+        let mut cluster = apart();
+        let gateway = Gateway::start(&cluster, &[]);
+        gateway.connect().create_topic(TOPIC, 6, &[]);
+        let logs: Vec<String> =
+            (0..6).map(|index| quorate_proto::topics::log_name(TOPIC, index)).collect();
+        let groups: Vec<u64> = logs.iter().map(|log| group_of(&cluster, log)).collect();
+        assert!(groups[0] == 2 && groups.contains(&1), "{groups:?}");
+        logs.iter().for_each(|log| append(&cluster, log, "first\nsecond"));
+        Member::new(gateway.connect(), "billing").commit(8, &[(0, 1, "")]).unwrap();
+        let folder = cluster.path("archive").display().to_string();
+        let archiver = start_archiver(&cluster, &folder);
+
+        (3..=5).for_each(|node| cluster.kill_node(node));
+        damage_replica(&cluster, 3, 2);
+        cluster.start_node(3);
+        fails_with(&cluster, &RESTORE, "no usable replica");
+        // As if the command with the archive had been killed after its first step.
+        cluster.ok(&[&RESTORE[..], &["--force"]].concat());
+        drop(archiver);
+        append(&cluster, "yonder", "created too early");
+        let once = ["archive", "run", "--to", &folder, "--once", "--timeout", "4s"];
+        fails_with(&cluster, &once, "group 2 is unavailable, so only");
+        cluster.ok(&[&RESTORE[..], &["--archive", &folder]].concat());
+        let _archiver = start_archiver(&cluster, &folder);
+
+        for log in &logs {
+            append(&cluster, log, "third");
+            assert_eq!(cluster.ok(&["read", log]), "first\nsecond\nthird\n");
+        }
+        cluster.wait("the gateway", |_| kafka::ends(&mut gateway.connect(), &[TOPIC]) == [Ok(3)]);
+        let mut member = Member::new(gateway.connect(), "billing");
+        assert_eq!(member.offset(), 1);
+        member.commit(8, &[(0, 3, "")]).unwrap();
+        await_archive(&cluster, &folder);
+        let target = Cluster::another(1);
+        target.ok(&["restore", "--archive", &folder, "--logs", TOPIC, "--yes"]);
+        for log in &logs {
+            assert_eq!(target.ok(&["read", log]), "first\nsecond\nthird\n");
+        }
+    }
 }

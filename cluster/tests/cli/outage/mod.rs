@@ -31,11 +31,15 @@ fn clock() -> Option<Clock> {
     clock
 }
 
-/// The nodes of release 0.9.0, without logs. They stay at its format level, and their clock is days late.
-fn late_cluster_of_level_14() -> Cluster {
-    let mut cluster = Cluster::unpacked("empty-0.9.0");
-    cluster.start_in(vec![("QUORATE_UPGRADE_HOLD", "true".to_owned())]);
-    cluster
+/// A node that was down for 60 days. Nobody has accepted that jump, so it dates its records too early.
+fn late_cluster() -> Option<Cluster> {
+    let clock = clock()?;
+    clock.set_back(60);
+    let mut cluster = Cluster::founded_in(clock.variables());
+    cluster.ok(&["log", "create", "before"]);
+    cluster.restart_in(Vec::new());
+    wait_for_alarm(&cluster, "clock accept");
+    Some(cluster)
 }
 
 /// Writes two rows with 12 hours to live, and two records that are kept for a day.
@@ -173,48 +177,5 @@ fn a_leader_whose_clock_is_ahead_moves_no_date_and_ends_no_credential() {
         command.env_remove("QUORATE_CERTIFICATE").env_remove("QUORATE_KEY").envs(credentials);
         let output = command.output().expect("quorate runs");
         assert!(output.status.success(), "{output:?}");
-    }
-}
-
-#[test]
-fn an_upgrade_corrects_a_late_clock_and_expires_nothing() {
-    let cluster = late_cluster_of_level_14();
-    cluster.ok(&["log", "create", "orders"]);
-    fill(&cluster);
-    wait_for_alarm(&cluster, "too early");
-    cluster.ok(&["put", "shop/sessions", "brief", "x", "--ttl", "15m"]);
-    // A rolling upgrade has several elections.
-    for node in ["1", "2", "3", "1"] {
-        cluster.wait("a new leader", |cluster| {
-            cluster.quorate(&["member", "lead", node]).status.success()
-        });
-        wait_for_expiry_next_to(&cluster, "shop/sessions");
-    }
-    cluster.ok(&["upgrade", "finish"]);
-    // The stored nodes may be more than 35 days old.
-    cluster.ok(&["clock", "accept", "--yes"]);
-    assert_eq!(days_ahead_of_a_new_record(&cluster), 0);
-    assert_eq!(survivors(&cluster), [3, 2]);
-}
-
-#[test]
-fn at_level_14_a_leader_makes_up_only_for_the_latest_outage_and_only_as_far_as_its_setting_allows()
-{
-    let Some(clock) = clock() else { return };
-    let mut cluster = late_cluster_of_level_14();
-    let date_ms = |cluster: &Cluster| {
-        cluster.paste_ok("echo a | quorate append orders --create");
-        cluster.json(&["log", "describe", "orders"])["last_timestamp_ms"].as_u64().expect("a date")
-    };
-    let first_ms = date_ms(&cluster);
-    // For each outage of three days: the limit, and the days by which the clock has advanced in all.
-    for (day, limit, expected_days) in [(3, "10m", 0), (6, "2d", 2), (9, "30d", 5)] {
-        (1..=3).for_each(|node| cluster.kill_node(node));
-        clock.set(day);
-        let mut variables = clock.variables();
-        variables.push(("QUORATE_UPGRADE_HOLD", "true".to_owned()));
-        variables.push(("QUORATE_STATE_MAX_CLOCK_JUMP_S", limit.to_owned()));
-        cluster.start_in(variables);
-        assert_eq!((date_ms(&cluster) - first_ms + DAY_MS / 2) / DAY_MS, expected_days, "{limit}");
     }
 }

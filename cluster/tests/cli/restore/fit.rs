@@ -17,28 +17,6 @@ fn repeating_a_finished_restore_succeeds_and_changes_nothing() {
 }
 
 #[test]
-fn a_restore_ends_the_hold_of_a_new_cluster_but_not_of_one_with_logs() {
-    let old = Cluster::of(1);
-    append(&old, "orders", "a");
-    let restore = archive(&old);
-    let held = || Cluster::configured(1, "groups = 2\nupgrade.hold = true\n");
-    let level =
-        |cluster: &Cluster| cluster.json(&["status"])["nodes"][0]["groups"][0]["level"].take();
-
-    let used = held();
-    ok(&used, "log create other");
-    refused(&used, &restore, &["upgrade finish"]);
-    assert_eq!(level(&used), 1);
-
-    let new = held();
-    new.wait("the hold", |new| new.ok(&["status"]).contains("has upgrade.hold"));
-    refused(&new, &format!("{restore} --dry-run"), &["upgrade finish"]);
-    assert_eq!(level(&new), 1);
-    ok(&new, &restore);
-    assert_eq!(read(&new, "orders"), "a");
-}
-
-#[test]
 fn the_logs_of_kafka_gateways_neither_block_nor_crowd_the_plan() {
     let old = Cluster::of(1);
     let new = Cluster::another(1);

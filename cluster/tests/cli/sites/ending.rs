@@ -2,7 +2,7 @@
 
 use quorate_client::{
     Client,
-    copy::{Change, LinkKey, ProveRequest, ProvenGroup, RunnerStatus},
+    copy::{Change, LinkKey},
 };
 use quorate_proto::route::Layout;
 use serde_json::json;
@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{Site, block_on, fixture::Runner};
 use crate::{
     advice::{command_in, listed_commands, quoted_command},
-    cluster::{Cluster, Guard, text},
+    cluster::{Cluster, Guard},
     proxy::Proxy,
 };
 
@@ -325,29 +325,4 @@ fn a_source_that_a_promotion_has_sealed_in_part_advises_the_rejoin() {
         .replace("PROFILE", &us.profile);
     eu.paste_ok(&listed_commands(&us.paste_ok(&rejoin)));
     assert_eq!(us.ok(&["read", "orders"]), "a\npaid\n");
-}
-
-#[test]
-fn a_command_from_the_source_does_not_name_the_mirror() {
-    let Linked { eu: _eu, us, mut runner } = linked();
-    runner.stop();
-    let report = async || {
-        let client = us.client();
-        let row = client.list_links(true).await.unwrap().links.remove(0);
-        let problem = "group 0 of the source: `quorate verify --deep` checks all replicas".into();
-        let request = ProveRequest {
-            groups: vec![ProvenGroup { group: row.group, run: row.run, log_index: 0 }],
-            link: Some(LinkKey { name: row.name, id: row.id, patterns: row.patterns, splits: 0 }),
-            runner: Some(RunnerStatus { name: "r".into(), problem, ..RunnerStatus::default() }),
-            ..ProveRequest::default()
-        };
-        client.prove(&client.endpoints()[0], request).await.unwrap();
-    };
-    let mut status = String::new();
-    us.wait("the report", |us| {
-        block_on(report());
-        status = text(&us.quorate(&["mirror", "status"]).stdout);
-        status.contains("checks all replicas")
-    });
-    assert_eq!(quoted_command(&status), "quorate verify --profile SOURCE --no-env --deep");
 }

@@ -118,17 +118,6 @@ fn a_compacted_topic_keeps_the_largest_record() {
 }
 
 #[test]
-fn below_format_level_15_a_large_record_is_too_large() {
-    let cluster = crate::large_records::cluster_of_level_14();
-    let gateway = Gateway::start(&cluster, &[]);
-    let mut client = gateway.connect();
-    client.create_topic("t", 1, &[]);
-    let large = vec![b'v'; 2 << 20];
-    assert_eq!(outcome(client.call(9, &compressed(NO_ID, &[&large]))), Err(MessageTooLarge));
-    assert_eq!(client.append("t", NO_ID, &["next"]), Ok(0));
-}
-
-#[test]
 fn a_batch_is_accepted_up_to_32_mib_unpacked() {
     let cluster = Cluster::of(1);
     let gateway = Gateway::start(&cluster, &[]);

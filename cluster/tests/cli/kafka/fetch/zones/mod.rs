@@ -10,7 +10,6 @@ use kafka_protocol::{
         fetch_response::PartitionData, metadata_request::MetadataRequestTopic,
     },
 };
-use quorate_client::{Acknowledgement, ClaimOptions};
 use quorate_local::Ports;
 
 use self::consumer::redirection;
@@ -80,23 +79,6 @@ impl Fixture {
     fn fetch(&self, id: i32, rack: &str, offset: i64) -> PartitionData {
         let request = waiting("t", &[offset], LONG_WAIT_MS).with_rack_id(text(rack));
         fetch(&mut self.gateway(id).connect(), &request).remove(0)
-    }
-
-    /// Leaves a gateway's published options as version 0.9.0 writes them.
-    fn pose_as_released(&self, id: i32) {
-        let log = "_kafka/brokers".to_owned();
-        let cursor = format!("options-{id}");
-        let client = &self.sdk.client;
-        let options = ClaimOptions::default();
-        let claimed = self.sdk.runtime.block_on(client.claim(&log, &cursor, &options)).unwrap();
-        let mut stored: serde_json::Value = serde_json::from_slice(&claimed.state).unwrap();
-        stored["options"] =
-            serde_json::json!({"tls": false, "require_token": false, "metrics": false});
-        let state = Some(stored.to_string().into());
-        let claim = claimed.claim.unwrap();
-        let released =
-            Acknowledgement { log, cursor, claim, state, release: true, ..Default::default() };
-        self.sdk.runtime.block_on(client.acknowledge(&released)).unwrap();
     }
 }
 
@@ -188,22 +170,4 @@ fn a_session_reports_a_redirection_although_nothing_else_has_changed() {
     };
     fixture.cluster.wait("the redirection", |_| is_redirected());
     assert!(is_redirected(), "it is repeated until the consumer follows");
-}
-
-#[test]
-fn no_consumer_is_redirected_while_a_released_gateway_is_live() {
-    let mut fixture = Fixture::start();
-    let Fixture { leader, followers: [local, released], .. } = fixture;
-    let rack = format!("z{local}");
-    fixture.pose_as_released(released);
-    fixture.cluster.wait("the leader to notice", |_| {
-        racks(fixture.gateway(leader)).get(released as usize - 1).is_some_and(String::is_empty)
-    });
-    let data = fixture.fetch(leader, &rack, 0);
-    assert_eq!((redirection(&data), offsets(&data)), (None, vec![0]));
-
-    fixture.gateways[released as usize - 1].process.kill().unwrap();
-    fixture.cluster.wait("a redirection", |_| {
-        redirection(&fixture.fetch(leader, &rack, 0)) == Some(BrokerId(local))
-    });
 }

@@ -6,12 +6,13 @@
 use std::io::{self, IsTerminal};
 
 use clap::{Arg, ArgMatches, Command, parser::ValueSource};
-use quorate_kit::{
+use quorate_units::{duration, moment, size};
+
+use crate::{
     confirm,
     exit::Failure,
     output::{Output, json_text},
 };
-use quorate_units::{duration, moment, size};
 
 /// The options whose `TIME` is a point in time, not a duration.
 const MOMENTS: [&str; 3] = ["at", "from-timestamp", "to-timestamp"];
@@ -30,7 +31,7 @@ const DELETING: [&str; 8] = [
 
 /// What was assumed about the values on a command line.
 #[derive(Debug, Default)]
-pub(crate) struct Assumptions {
+pub(super) struct Assumptions {
     warnings: Vec<String>,
     may_delete: bool,
 }
@@ -89,7 +90,9 @@ impl Assumptions {
     }
 }
 
-fn warning(arg: &Arg, value: &str) -> Option<String> {
+/// The warning that an option gives about this value.
+#[must_use]
+pub fn warning(arg: &Arg, value: &str) -> Option<String> {
     match arg.get_value_names()?.first()?.as_str() {
         "TIME" if arg.get_long().is_some_and(|long| MOMENTS.contains(&long)) => {
             moment::warning(value)
@@ -103,38 +106,17 @@ fn warning(arg: &Arg, value: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use std::{any::TypeId, time::Duration};
-
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]
     fn each_end_of_a_range_without_a_unit_gets_a_warning() {
-        let mut command = crate::args::Cli::command();
+        let pause = Arg::new("pause").long("retry-after").value_name("TIME");
+        let mut command = Command::new("consume").arg(pause);
         command.build();
         for (range, count) in [("1..10", 2), ("1s..10", 1), ("1s..5m", 0)] {
-            let line = ["quorate", "consume", "jobs", "--cursor", "w", "--retry-after", range];
+            let line = ["consume", "--retry-after", range];
             let found = Assumptions::of(&command, &command.clone().get_matches_from(line));
             assert_eq!(found.warnings.len(), count, "{found:?}");
         }
-    }
-
-    #[test]
-    fn every_duration_and_time_of_every_command_gets_its_warning() {
-        fn walk(command: &Command) {
-            for arg in command.get_arguments() {
-                let parsed = arg.get_value_parser().type_id();
-                let warning = warning(arg, "7").unwrap_or_default();
-                if parsed == TypeId::of::<Duration>() {
-                    assert!(warning.contains("7 seconds"), "{command} {}", arg.get_id());
-                }
-                if parsed == TypeId::of::<moment::Moment>() {
-                    assert!(warning.contains("1970"), "{command} {}", arg.get_id());
-                }
-            }
-            command.get_subcommands().for_each(walk);
-        }
-        walk(&crate::args::Cli::command());
     }
 }
