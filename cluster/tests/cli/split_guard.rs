@@ -82,7 +82,7 @@ fn a_mirror_keeps_together_what_its_source_changes_atomically() {
 
 #[test]
 fn a_split_needs_force_after_an_upgrade_from_a_release_that_recorded_no_steps() {
-    let cluster = Cluster::stored("0.6.0");
+    let cluster = Cluster::stored("format-7");
     cluster.wait("the refusal", |cluster| {
         let plan = cluster.quorate(&["group", "split", "--until", "8", "--dry-run"]);
         text(&plan.stderr).contains("only since its upgrade")

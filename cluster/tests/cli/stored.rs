@@ -1,72 +1,73 @@
-//! This version opens the data of each released one and works with it. `tests/stored` has an archive for
-//! each release, with three stopped nodes and the answers that they must give. Those named `archive-*` have what
-//! `quorate archive run` wrote instead, and those named `empty-*` have nodes without logs, for tests at their format level.
+//! This version opens the data of each release, and continues to work with it.
+//!
+//! `tests/stored` has these sets, each with the answers that it must give in the folder `expected`:
+//! - `format-N`: three nodes of the release with that format level. Later sets also have an archive and an outbox.
+//! - `unapplied-N`: three nodes that were killed at that level. Their last entries are only in the Raft logs of two of
+//!   them, and would have other outcomes at a later level.
+//! - `archive-*`: only what `quorate archive run` wrote.
 
-use std::{fs, path::Path, process::Command};
+mod features;
+mod kafka;
+
+use std::{fs, path::Path, process::Command, time::SystemTime};
 
 use quorate_local::{Process, program};
 use serde_json::Value;
 
-use crate::cluster::{Cluster, text};
+use crate::{
+    cluster::{Cluster, text},
+    moved_clock::Clock,
+};
 
-/// The logs for which the archive has answers.
-fn logs(expected: &Path) -> Vec<String> {
-    let files = fs::read_dir(expected).expect("a folder");
-    let names = files.map(|file| file.expect("readable").file_name().into_string().expect("UTF-8"));
-    let mut logs: Vec<_> =
-        names.filter_map(|name| Some(name.strip_suffix(".records.json")?.to_owned())).collect();
-    logs.sort();
-    assert!(!logs.is_empty(), "there are logs to compare");
-    logs
-}
-
-fn document(path: &Path) -> Value {
-    serde_json::from_slice(&fs::read(path).expect("readable")).expect("JSON")
+#[test]
+fn format_1_opens() {
+    opens("format-1", 1);
 }
 
 #[test]
-fn data_of_the_first_release_opens_and_goes_on() {
-    opens_and_goes_on("0.1.0");
+fn format_7_opens() {
+    opens("format-7", 7);
 }
 
-/// Of the second format level.
 #[test]
-fn data_of_release_0_2_opens_and_goes_on() {
-    opens_and_goes_on("0.2.0");
+fn format_13_opens() {
+    opens("format-13", 13);
 }
 
-/// Of the third one, with principals that are not asked for.
 #[test]
-fn data_of_release_0_3_opens_and_goes_on() {
-    has_its_principals(&opens_and_goes_on("0.3.0"));
+fn format_14_opens() {
+    opens("format-14", 14);
 }
 
-/// Of the fourth one, with a log that has limits.
 #[test]
-fn data_of_release_0_4_opens_and_goes_on() {
-    has_its_principals(&opens_and_goes_on("0.4.0"));
+fn format_15_opens() {
+    opens("format-15", 15);
 }
 
-/// Of the fifth one, with cursors.
 #[test]
-fn data_of_release_0_5_opens_and_goes_on() {
-    has_its_cursors(&opens_and_goes_on("0.5.0"), "1\n4\n");
+fn unapplied_entries_of_level_1_are_replayed() {
+    opens("unapplied-1", ONLY_LOGS);
 }
 
-/// Of the sixth one, with a cursor that has missed records.
 #[test]
-fn data_of_release_0_6_opens_and_goes_on() {
-    let cluster = opens_and_goes_on("0.6.0");
-    has_its_cursors(&cluster, "1\n3\n");
-    let then = document(&cluster.path("expected/overtaken-cursors.json"));
-    let now = cluster.json(&["cursor", "list", "overtaken"]);
-    assert!(includes(&now, &then), "{now} lacks something of {then}");
+fn unapplied_entries_of_level_7_are_replayed() {
+    opens("unapplied-7", ONLY_LOGS);
+}
+
+#[test]
+fn unapplied_entries_of_level_13_are_replayed() {
+    opens("unapplied-13", ONLY_LOGS);
+}
+
+#[test]
+fn unapplied_entries_of_level_14_are_replayed() {
+    opens("unapplied-14", ONLY_LOGS);
 }
 
 #[test]
 fn data_of_earlier_releases_can_be_salvaged() {
-    for release in ["0.1.0", "0.6.0"] {
-        let cluster = Cluster::unpacked(release);
+    for set in ["format-1", "format-7", "unapplied-1", "unapplied-13"] {
+        let cluster = Cluster::unpacked(set);
         let mut command = program::command(program::node().expect("the server"));
         command.args(["salvage", "--listen", "127.0.0.1:0", "--config"]);
         command.arg(cluster.path("node1.toml"));
@@ -84,8 +85,8 @@ fn data_of_earlier_releases_can_be_salvaged() {
             let mut read = cluster.command(&["read", &log, "--output", "json", "--profile"]);
             let read =
                 read.arg(&profile).env_remove("QUORATE_ENDPOINTS").output().expect("it runs");
-            let records = fs::read(expected.join(format!("{log}.records.json"))).expect("readable");
-            assert!(read.stdout == records, "{log} of {release}: {}", text(&read.stderr));
+            assert!(read.status.success(), "{log} of {set}: {}", text(&read.stderr));
+            assert_lines(&text(&read.stdout), &expected.join(format!("{log}.records.json")));
         }
     }
 }
@@ -115,21 +116,155 @@ fn an_archive_of_release_0_8_is_restored() {
     cluster.fails(&["log", "describe", "deleted"], 1);
 }
 
-/// The shared one got record 1 back, and has finished those around it: `open` is what it has to do next.
-fn has_its_cursors(cluster: &Cluster, open: &str) {
-    has_its_principals(cluster);
-    let then = document(&cluster.path("expected/cursors.json"));
-    let now = cluster.json(&["cursor", "list", "jobs"]);
-    assert!(includes(&now, &then), "{now} lacks something of {then}");
-    let consume = ["consume", "jobs", "--limit", "2", "--cursor"];
-    assert_eq!(cluster.ok(&[&consume[..], &["billing"]].concat()), "7\n8\n");
-    assert_eq!(cluster.ok(&[&consume[..], &["queue", "--shared"]].concat()), open);
+/// In place of a format level, for a set that has answers only about its logs.
+const ONLY_LOGS: u32 = 0;
+
+/// Checks a set with the real clock, and with one that is 60 days ahead. It has the features of `level`.
+fn opens(set: &str, level: u32) {
+    opens_with(set, level, 0, Vec::new());
+    let Some(clock) = Clock::new() else {
+        return quorate_local::skip("faketime", "libfaketime is not installed (Debian: faketime)");
+    };
+    clock.set(60);
+    opens_with(set, level, 60, clock.variables());
 }
 
-fn has_its_principals(cluster: &Cluster) {
-    let then = document(&cluster.path("expected/access.json"));
-    let now = cluster.json(&["access", "list"]);
-    assert!(includes(&now, &then), "{now} lacks something of {then}");
+/// The `variables` put the nodes' clocks `days_ahead`.
+fn opens_with(set: &str, level: u32, days_ahead: u64, mut variables: Vec<(&'static str, String)>) {
+    let mut cluster = Cluster::unpacked(set);
+    variables.push(("QUORATE_DISK_RESERVE_MB", "1".to_owned()));
+    for node in 1..=3 {
+        let path = cluster.path(&format!("node{node}.toml"));
+        let settings = fs::read_to_string(&path).expect("it was in the set");
+        let keys = format!("{:?}", cluster.path("issuer.json"));
+        fs::write(&path, settings.replace("\"issuer.json\"", &keys)).expect("a file");
+        cluster.start_node_in(node, variables.clone());
+    }
+    // `status` can fail until the time is accepted.
+    cluster.wait("the newest format level", has_newest_level);
+    has_its_logs(&cluster);
+    cluster.ok(&["clock", "accept", "--yes"]);
+    has_its_logs(&cluster);
+
+    knows_its_writers(&cluster);
+    dates_are_corrected(&cluster, days_ahead);
+    if level >= 7 {
+        features::of_level_7(&cluster);
+    }
+    if level >= 13 {
+        features::of_level_13(&cluster);
+    }
+    if level >= 14 {
+        features::of_level_14(&cluster);
+    }
+    if level >= 15 {
+        features::of_level_15(&cluster);
+    }
+    if level >= 13 {
+        kafka::topics(&cluster, level);
+    }
+    cluster.ok(&["verify", "--deep"]);
+    // Last, because it closes the cluster.
+    if level >= 15 {
+        features::principals(&cluster);
+    }
+}
+
+fn has_newest_level(cluster: &Cluster) -> bool {
+    let status = cluster.quorate(&["status", "--output", "json"]);
+    // There is no document before a node listens.
+    let status: Value = serde_json::from_slice(&status.stdout).unwrap_or_default();
+    let is_raised = |node: &&Value| {
+        let groups = node["groups"].as_array().filter(|groups| !groups.is_empty());
+        groups.is_some_and(|all| all.iter().all(|group| group["level"] == node["supported_level"]))
+    };
+    status["nodes"].as_array().into_iter().flatten().filter(is_raised).count() == 3
+}
+
+fn has_its_logs(cluster: &Cluster) {
+    let expected = cluster.path("expected");
+    for log in logs(&expected) {
+        for node in 1..=3 {
+            let node = cluster.address(node);
+            let read = format!("read {log} --node {node} --consistency linearizable --output json");
+            assert_lines(&run(cluster, &read), &expected.join(format!("{log}.records.json")));
+        }
+        let then = document(&expected.join(format!("{log}.json")));
+        let now = cluster.json(&["log", "describe", &log]);
+        assert!(includes(&now, &then), "{now} lacks something of {then}");
+    }
+}
+
+fn knows_its_writers(cluster: &Cluster) {
+    let resumed = "append resumed --producer-id 00112233445566778899aabbccddeeff";
+    feed(cluster, resumed, &numbers(1..=300));
+    assert_eq!(cluster.next_offset("resumed"), 300, "a known producer repeats nothing");
+
+    let fenced = cluster.quorate_with(&["append", "fenced", "--writer-epoch", "1"], b"three\n");
+    assert!(text(&fenced.stderr).contains("epoch 2"), "{fenced:?}");
+}
+
+/// A new record gets the nodes' time, and not that at which the set was stored.
+fn dates_are_corrected(cluster: &Cluster, days_ahead: u64) {
+    let now = SystemTime::UNIX_EPOCH.elapsed().expect("it is after 1970");
+    let earliest_ms = (now.as_secs() + days_ahead * 86_400 - 60) * 1000;
+    let before = cluster.next_offset("plain");
+    feed(cluster, "append plain", "more\n");
+    let log = cluster.json(&["log", "describe", "plain"]);
+    assert_eq!(log["next_offset"], before + 1);
+    assert!(log["last_timestamp_ms"].as_u64() >= Some(earliest_ms), "{log}");
+}
+
+/// The logs for which a set has answers. `parts` is a topic, whose partitions `kafka` compares.
+fn logs(expected: &Path) -> Vec<String> {
+    let files = fs::read_dir(expected).expect("a folder");
+    let names = files.map(|file| file.expect("readable").file_name().into_string().expect("UTF-8"));
+    let mut logs: Vec<_> =
+        names.filter_map(|name| Some(name.strip_suffix(".records.json")?.to_owned())).collect();
+    logs.retain(|log| log != "parts");
+    logs.sort();
+    assert!(!logs.is_empty(), "there are logs to compare");
+    logs
+}
+
+/// Runs `quorate` with the words of `line`. It must succeed.
+#[track_caller]
+fn run(cluster: &Cluster, line: &str) -> String {
+    cluster.ok(&line.split(' ').collect::<Vec<_>>())
+}
+
+/// The same, with an input.
+#[track_caller]
+fn feed(cluster: &Cluster, line: &str, input: &str) {
+    let output = cluster.quorate_with(&line.split(' ').collect::<Vec<_>>(), input.as_bytes());
+    assert!(output.status.success(), "{line}: {output:?}");
+}
+
+/// A line for each number.
+fn numbers(range: impl IntoIterator<Item = u32>) -> String {
+    range.into_iter().map(|number| format!("{number}\n")).collect()
+}
+
+/// The same lines, each of which is a number, in their numeric order.
+fn sorted(lines: &str) -> String {
+    let mut all: Vec<u32> = lines.lines().map(|line| line.parse().expect("a number")).collect();
+    all.sort_unstable();
+    numbers(all)
+}
+
+fn document(path: &Path) -> Value {
+    serde_json::from_slice(&fs::read(path).expect("readable")).expect("JSON")
+}
+
+/// Each line of `printed` is a JSON document that includes the same line of the file.
+#[track_caller]
+fn assert_lines(printed: &str, file: &Path) {
+    let expected = fs::read_to_string(file).expect("readable");
+    assert_eq!(printed.lines().count(), expected.lines().count(), "{}", file.display());
+    for (now, then) in printed.lines().zip(expected.lines()).filter(|(now, then)| now != then) {
+        let parse = |line| serde_json::from_str(line).expect("JSON");
+        assert!(includes(&parse(now), &parse(then)), "{}: {now} instead of {then}", file.display());
+    }
 }
 
 /// Whether everything in `then` is in `now`, which may have more fields.
@@ -143,49 +278,4 @@ fn includes(now: &Value, then: &Value) -> bool {
         }
         (now, then) => now == then,
     }
-}
-
-fn opens_and_goes_on(release: &str) -> Cluster {
-    let cluster = Cluster::stored(release);
-    let expected = cluster.path("expected");
-    for log in logs(&expected) {
-        let records = fs::read(expected.join(format!("{log}.records.json"))).expect("readable");
-        for node in 1..=3 {
-            let node = cluster.address(node);
-            let read = cluster.ok_bytes(&["read", &log, "--node", &node, "--output", "json"]);
-            assert!(read == records, "{log} is another one on {node}");
-        }
-        // There may be new fields, but the old ones are the same.
-        let (then, now) = (
-            document(&expected.join(format!("{log}.json"))),
-            cluster.json(&["log", "describe", &log]),
-        );
-        for (field, value) in then.as_object().expect("an object") {
-            assert_eq!(&now[field], value, "{field} of {log}");
-        }
-    }
-    // The group rises to the newest format level without forgetting producers and epochs.
-    cluster.wait("the newest format level", |c| {
-        let status = c.json(&["status"]);
-        let nodes = status["nodes"].as_array().expect("a list").iter();
-        nodes.clone().count() == 3
-            && nodes.into_iter().all(|node| node["groups"][0]["level"] == node["supported_level"])
-    });
-    let finished = cluster.ok(&["upgrade", "finish"]);
-    assert!(finished.starts_with("group 0: format level "), "{finished}");
-    let lines: String = (1..=300).map(|n| format!("{n}\n")).collect();
-    let producer = ["append", "resumed", "--producer-id", "00112233445566778899aabbccddeeff"];
-    cluster.quorate_with(&producer, lines.as_bytes());
-    // The first format level forgets producers by the wall clock, a day after their last append. The others
-    // have a clock of their own, which stood still in the archive.
-    let repeated = if release == "0.1.0" { 300 } else { 0 };
-    assert_eq!(cluster.next_offset("resumed"), 300 + repeated, "a known producer repeats nothing");
-    let fenced = cluster.quorate_with(&["append", "fenced", "--writer-epoch", "1"], b"three\n");
-    assert!(text(&fenced.stderr).contains("epoch 2"), "{fenced:?}");
-    let before = cluster.next_offset("plain");
-    let appended = cluster.quorate_with(&["append", "plain"], b"more\n");
-    assert!(appended.status.success(), "{appended:?}");
-    assert_eq!(cluster.next_offset("plain"), before + 1);
-    cluster.ok(&["verify", "--deep"]);
-    cluster
 }
