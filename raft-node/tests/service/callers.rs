@@ -35,7 +35,11 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
     let reads = vec![wire::TaggedRead { read: Some(read()), ..Default::default() }];
     let tail = || wire::TailRequest { log: name(), ..Default::default() };
     let tails = vec![wire::TaggedTail { tag: 1, tail: Some(tail()) }];
-    let open = copy::Open { patterns: vec![name()], ..Default::default() };
+    let open = copy::Open {
+        patterns: vec![name()],
+        format_level: quorate_client::copy::FORMAT_LEVEL,
+        ..Default::default()
+    };
     let logs = vec![copy::LogCopy { name: name(), ..Default::default() }];
     let link =
         || Some(copy::LinkKey { name: "dr".to_owned(), id: 1, patterns: vec![name()], splits: 0 });

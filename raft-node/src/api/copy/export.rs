@@ -12,6 +12,7 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     access::Logs,
+    level::FormatLevel,
     limits::MAX_PATTERNS,
     mirror::{LinkKey, Role},
     planted,
@@ -234,6 +235,12 @@ impl Export {
     }
 
     async fn open(&self, open: &Open, link: Option<&LinkKey>) -> Result<Opened, ApiError> {
+        if open.format_level < FormatLevel::FLOOR.0 {
+            return Err(ApiError::unsupported(
+                "nothing is exported, because this archiver or mirror is too old to copy all that \
+                 the logs may contain. Upgrade it",
+            ));
+        }
         let (context, group) = (&*self.context, GroupId(open.group));
         let salvaged = context.salvaged.get();
         let view = self.view(group).await?;

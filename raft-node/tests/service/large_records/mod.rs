@@ -102,7 +102,11 @@ fn begin_table(start_offset: u64) -> Option<BeginCopy> {
 }
 
 async fn export(cluster: &Cluster, log: &str) -> Vec<LogChange> {
-    let open = Open { patterns: vec![log.into()], ..Default::default() };
+    let open = Open {
+        patterns: vec![log.into()],
+        format_level: quorate_client::copy::FORMAT_LEVEL,
+        ..Default::default()
+    };
     let steps = [Step::Open(open), Step::Cut(Cut::default())];
     let requests = tokio_stream::iter(steps.map(|step| ExportRequest { step: Some(step) }));
     let client = CopyServiceClient::new(cluster.channel_for(0, ""));

@@ -12,7 +12,12 @@ use super::*;
 use crate::service::refused;
 
 async fn export(cluster: &Cluster, log: &str, packings: &[Packing]) -> Vec<StoredBatch> {
-    let open = Open { patterns: vec![log.into()], packings: codes(packings), ..Default::default() };
+    let open = Open {
+        patterns: vec![log.into()],
+        packings: codes(packings),
+        format_level: quorate_client::copy::FORMAT_LEVEL,
+        ..Default::default()
+    };
     let steps = [Step::Open(open), Step::Cut(Cut::default())];
     let requests = tokio_stream::iter(steps.map(|step| ExportRequest { step: Some(step) }));
     let mut client = CopyServiceClient::new(cluster.channel_for(0, ""));
@@ -70,4 +75,14 @@ async fn a_copy_is_checked_and_limited_as_if_it_were_plain() {
     refused(copy(&cluster, "damaged", vec![damaged]).await, ErrorKind::Invalid);
     let error = refused(copy(&cluster, "large", batches).await, ErrorKind::Invalid);
     assert_eq!(error.limit, "copy_bytes");
+}
+
+#[tokio::test]
+async fn a_caller_that_would_drop_fields_gets_no_export() {
+    let (cluster, _) = start(1, "").await;
+    let open = Open { patterns: vec![LOG.into()], format_level: 14, ..Default::default() };
+    let requests = tokio_stream::iter([ExportRequest { step: Some(Step::Open(open)) }]);
+    let mut client = CopyServiceClient::new(cluster.channel_for(0, ""));
+    let first = async { client.export(requests).await?.into_inner().message().await };
+    refused(first.await, ErrorKind::Unsupported);
 }
