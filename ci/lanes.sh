@@ -41,7 +41,7 @@ run_lanes() {
   { run_lane "${lane[@]}" >&3 3>&- </dev/null | run_lanes "${@:2}" 3>&-; } 3>&1
 }
 
-# run_stages STAGE...: runs them in order, but those in LANES side by side, when the first of them is due.
+# run_stages STAGE...: runs them in order, but those in LANES last, and side by side.
 # It stops after a BLOCKING stage has failed.
 run_stages() {
   local lane stage chosen selected=()
@@ -50,16 +50,14 @@ run_stages() {
     for stage in $lane; do [[ " $* " != *" $stage "* ]] || chosen+=" $stage"; done
     [[ -z $chosen ]] || selected+=("$chosen")
   done
+  # Without a stage that builds, one lane would compile while another runs tests that depend on time.
+  ((${#selected[@]} > 1)) && [[ " $* " == *" build"* ]] || selected=()
   for stage; do
-    [[ ! -e $RESULTS/$stage.time ]] || continue
-    # Without the stage `build`, one lane would compile while another runs tests that depend on time.
-    if ((${#selected[@]} > 1)) && [[ " ${selected[*]} " == *" $stage "* ]] && passed build; then
-      run_lanes "${selected[@]}"
-      continue
-    fi
+    [[ " ${selected[*]} " != *" $stage "* ]] || continue
     run_stage "$stage"
     if ! passed "$stage" && [[ " ${BLOCKING[*]} " == *" $stage "* ]]; then return 0; fi
   done
+  run_lanes "${selected[@]}"
 }
 
 # Prints the line of a stage for the report.

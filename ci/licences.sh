@@ -3,12 +3,11 @@
 set -euo pipefail
 # shellcheck source=ci/tests/expect.sh
 source "$(dirname "${BASH_SOURCE[0]}")/tests/expect.sh"
-(($#)) || die "usage: ci/licences.sh WORKSPACE..." "ci/test.sh licences"
 need_cargo
 TEXTS=$ROOT/deploy/licences/texts.py
 
 # The other checks of cargo-deny, such as that of advisories, need more of the network than the registry.
-deny() { cargo-deny --locked --manifest-path "$1/Cargo.toml" check --config "$ROOT/deny.toml" licenses sources; }
+deny() { cargo-deny --locked --workspace --manifest-path "$1/Cargo.toml" check --config "$ROOT/deny.toml" licenses sources; }
 
 # sample LICENCE: makes the current folder a workspace with one dependency, which has that licence and no text of it.
 sample() {
@@ -23,9 +22,7 @@ sample() {
 }
 
 check_policy() {
-  local workspace
-  cd "$ROOT"
-  for workspace; do deny "$workspace"; done
+  deny "$ROOT"
   good "all dependencies have an allowed licence"
 
   cd "$WORK"
@@ -40,11 +37,11 @@ check_policy() {
 check_texts() {
   local library
   cd "$ROOT"
-  "$TEXTS" Cargo.toml quorate-raft-node quorate-cluster >"$WORK/programs.txt"
+  "$TEXTS" Cargo.toml quorate-raft-node quorate-cluster quorate-bench >"$WORK/programs.txt"
   for library in 'The LevelDB Authors' 'LZ4 Library' 'For Zstandard software' 'Jason Evans' 'xxHash' BoringSSL; do
     grep -qF "$library" "$WORK/programs.txt" || die "the licence texts of the programs don't mention $library"
   done
-  "$TEXTS" client/python/Cargo.toml quorate-python >"$WORK/wheel.txt"
+  "$TEXTS" Cargo.toml quorate-python >"$WORK/wheel.txt"
   grep -q '^pyo3 .*: LICENSE' "$WORK/wheel.txt" || die "the licence texts of the wheel lack that of pyo3"
   good "there is a licence text for everything in the programs and the wheel"
 
@@ -65,7 +62,7 @@ check_texts() {
 }
 
 if use_tool cargo-deny; then
-  check_policy "$@"
+  check_policy
 else
   skipped cargo-deny "it is not installed, and $WHY_NOT_PREBUILT"
 fi

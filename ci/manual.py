@@ -246,7 +246,7 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("pages", nargs="*", type=Path, help="default: README.md and all of docs/")
     paths = parser.parse_args().pages or [ROOT / "README.md", *sorted(ROOT.glob("docs/**/*.md"))]
-    programs = Path(os.environ.get("QUORATE_BIN_DIR", ROOT / "target/release")).resolve()
+    programs = Path(os.environ.get("QUORATE_BIN_DIR", ROOT / "target/quick")).resolve()
     if not all((programs / program).exists() for program in ("quorate", "quorate-node")):
         parser.error(f"{programs} lacks quorate or quorate-node; set QUORATE_BIN_DIR")
     port = int(os.environ.get("QUORATE_BASE_PORT", "10000"))

@@ -9,30 +9,62 @@ workspace() { cargo "$1" --profile quick --locked --workspace "${@:2}"; }
 # For some packages. Without quorate-test-deps, their libraries would get other features, and be compiled again.
 some_packages() { cargo "$1" --profile quick --locked -p quorate-test-deps "${@:2}"; }
 
+# What the short tier builds: everything but the benchmarks, the examples, and the unit tests of the fault suite.
+SHORT_BUILD=(--exclude quorate-bench --bins --tests --example conformance)
+
 build_tests() {
   first_build
-  with_progress workspace build --bins --tests --example conformance "$@"
+  with_progress workspace build "${SHORT_BUILD[@]}" "$@"
 }
 
-# run_tests CARGO_OPTION... -- FILTER...: nextest has one queue for all test programs, where cargo runs them in turn.
+# no_warnings CARGO_COMMAND...: fails if the build has warnings, which include clippy's (.cargo/rustc-quick).
+# Cargo repeats the warnings of what it has compiled earlier.
+no_warnings() {
+  local output
+  output=$(CARGO_TERM_COLOR=never "$@" 2>&1) || { echo "$output" >&2; return 1; }
+  grep -q '^warning' <<<"$output" || return 0
+  echo "$output" >&2
+  die "the build has warnings"
+}
+
+# Prints nextest's filter for the tests that the page of the guarantees' tests names.
+guarantee_tests() {
+  local names
+  # shellcheck disable=SC2016  # the backticks are Markdown's
+  names=$(sed -n 's/^[^→]*→//p' "$ROOT/docs/internals/guarantee-tests.md" | grep -oE '`[a-z0-9_]+`' | tr -d '`' |
+    sort -u | paste -sd '|')
+  echo "test(/(^|::)($names)\$/)"
+}
+
+# Prints nextest's filter for the short tier. `default()` is in ci/nextest.toml.
+short_tier() { echo "(default() | $(guarantee_tests)) - test(/(^|::)long_running::/)"; }
+
+need_nextest() {
+  prebuilt nextest && return 0
+  [[ ! -x $PREBUILT_DIR/nextest/bin/cargo-nextest ]] || return 0
+  info "nextest is built from source, because $WHY_NOT_PREBUILT"
+  local version
+  version=$(awk '$1 == "nextest" { print $3 }' "$PREBUILT_LIST")
+  (cd / && use_plain_build && unset CARGO_TARGET_DIR &&
+    with_progress cargo install --locked --debug --root "$PREBUILT_DIR/nextest" "cargo-nextest@$version")
+}
+
+# run_tests FILTER CARGO_OPTION...: nextest has one queue for all test programs, where cargo runs them in turn.
 run_tests() {
-  if ! prebuilt nextest; then
-    info "the test programs run in turn, without nextest, because $WHY_NOT_PREBUILT"
-    workspace test --no-fail-fast "$@"
-    return
-  fi
+  need_nextest
   local code=0 report=$ROOT/target/nextest/default/junit.xml
   rm -f -- "$report"
-  nextest run --retries 0 "$@" || code=$?
+  nextest run "$@" --retries 0 || code=$?
   # Only the report has the output of the tests that passed.
   sed -n -e "s/&apos;/'/g" -e 's/&quot;/"/g' -e 's/^.*\(SKIPPED [a-z0-9_-]*: \)/\1/p' "$report" || code=$?
-  nextest list --run-ignored only --message-format oneline "$@" | sed 's/^/SKIPPED ignored: /' || code=$?
+  nextest list "$@" --run-ignored only --message-format oneline | sed 's/^/SKIPPED ignored: /' || code=$?
   return "$code"
 }
 
+# nextest COMMAND FILTER OPTION...
 nextest() {
   "$PREBUILT_DIR/nextest/bin/cargo-nextest" nextest "$1" --config-file "$ROOT/ci/nextest.toml" \
-    --cargo-profile quick --cargo-quiet --locked --workspace "${@:2}"
+    --cargo-profile quick --cargo-quiet --locked --ignore-default-filter --filterset "$2" "${@:3}"
 }
 
 # ---- the edit loop ------------------------------------------------------------------------------
@@ -69,8 +101,8 @@ programs_with() { list_tests | awk -v filter="$1" 'index($3, filter) { print $1,
 # build_servers CARGO_OPTION...: builds the programs of other packages that the selected tests start.
 build_servers() {
   case " $* " in
-    *quorate-jepsen\ * | *" --workspace "*) with_progress workspace build --bins --example conformance ;;
-    " -p quorate-cluster --lib ") ;;
+    *quorate-jepsen\ * | *benchmarks* | *" --workspace "*) with_progress workspace build --bins --example conformance ;;
+    " -p quorate-cluster --lib "*) ;;
     *quorate-cluster\ *) with_progress some_packages build -p quorate-raft-node --bins ;;
   esac
 }
@@ -90,7 +122,7 @@ run_filtered() {
   fi
   while read -r package option; do
     info "testing $package $option"
-    build_servers -p "$package" "$option"
+    build_servers -p "$package" "$option" "$@"
     some_packages test --no-fail-fast -p "$package" "$option" "$@" </dev/null || code=$?
   done <<<"$programs"
   return "$code"

@@ -1,81 +1,38 @@
 # The stages of ci/test.sh; sourced, not run. Stage NAME is the function stage_NAME.
 # shellcheck shell=bash
 #
-# The stage `build` compiles everything first, so nothing is compiled while tests that depend on time run. A check
+# The stages `build*` compile first, so little is compiled while tests that depend on time run. A check
 # that this machine can't run calls `skipped`. A download that fails is a failure.
 
 # shellcheck source=ci/rust-tests.sh
 source "$ROOT/ci/rust-tests.sh"
 
 # The quickest failure first.
-LINTS=(format shell-lints workflows licences python-lints go-lints typescript-lints lints)
-SHORT=(scripts alerts build rust go python typescript conformance kafka manual faults simulation)
-LONG=(rustdoc long-rust benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
+LINTS=(format shell-lints workflows licences python-lints go-lints typescript-lints rust-lints)
+SHORT=(build rust faults simulation)
+# What CI runs in addition to the lints and the short tier.
+CI_EXTRAS=(scripts alerts build-sdks sdk-units conformance)
+WIDE=(build-wide wide-rust build-sdks go python typescript kafka manual released faults-in-service)
+LONG=(rustdoc benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
   basic-faults installed archive sites recovery half-alive swarm soak
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades kubernetes dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
-BLOCKING=(format lints build)
+BLOCKING=(format build build-wide)
 # These lanes run side by side. The first two mostly wait, and the simulation takes the processor time that they leave.
-LANES=(faults 'go python typescript conformance kafka manual' simulation)
+LANES=('faults faults-in-service manual kafka' 'sdk-units conformance go python typescript released' simulation)
 
 # Skips that a bare machine can't avoid: Debian has no package of these programs.
 DECLARED_SKIPS=(actionlint cargo-deny)
 
-# Filters for the Rust tests that run in the long tier. Candidates take about 20 s on two busy cores, or more.
-# Keep the tests of power loss, of kill -9 and of released data in the short tier, although they are as slow.
-LONG_TESTS=(
-  commands::a_comparison
-  credentials::year::
-  groups::tests::consumer_histories::no_partition_has_two_owners
-  join::what_is_refused_says_what_to_do
-  jwts::many::
-  kafka::churn::
-  kafka::tools::partitions_look_as_healthy
-  kill_points::death_at_every_step
-  large::a_million_operations
-  missing_group::first_group::nodes_stay_healthy_without_group_0
-  missing_group::kafka_defaults::a_group_whose_leader_has_survived
-  missing_group::mirror::a_promotion_leaves_out
-  missing_group::mirror::a_runner_starts_although
-  missing_group::mirror::the_other_groups_of_a_copy
-  missing_group::restore::a_decided_commit_waits
-  missing_group::restore::a_mirror_copies_again
-  missing_group::restore::a_topic_without_a_survivor
-  missing_group::restore::the_old_majority_serves_nothing
-  placement::plan::tests::a_hundred_nodes
-  placement::plan::tests::plans_end_whatever_happens
-  placement_status::the_checks_follow_a_group
-  restore::placed::survivors_with_different_groups
-  sdk::copies::cuts_add_up
-  service::damage::large::
-  service::full_disk::a_deletion_reaches_a_follower
-  service::heavy_requests::no_repeated_field
-  service::identity::a_backup_of_a_node_that_ran
-  service::large_records::memory::
-  service::large_records::slow_line::
-  service::large_records::the_largest_records_pass_through
-  service::placement::a_move_ends_whichever_step
-  service::rebuild::a_node_is_not_rebuilt_while
-  service::segments::snapshots_carry_only
-  service::splits::a_split_ends_whichever_step
-  service::unfit_leaders::a_large_entry_on_a_slow_line
-  service::unfit_leaders::an_unexplained_stall
-  service::unfit_leaders::callers_that_use_up
-  service::unfit_leaders::clients_wait_for_a_slow_line
-  service::zones::leaderships_go_to_the_preferred_zone
-  sites::placed::both_sites_scale_out
-  suite::nodes_are_hosts
-  suite::swarm::draw::tests::possible_plans_cover
-)
-# This test writes gigabytes, which can stall a slow disk for the tests next to it.
-DISK_HEAVY_TEST=catch_up::by_snapshot_under_load
+# The end-to-end tests of the benchmarks, which are in the long tier.
+BENCHMARKS='(binary_id(quorate-cluster::cli) & test(/^benchmarks::/))'
 
 # Earlier versions let several conditional creations of one object succeed.
 SEAWEEDFS_VERSION=4.18
 
-RELEASES=(bcff238 09aeacc 2c8b9e49 7e131284)
-WORKSPACES=(. jepsen/sim client/python)
+# The commit of the last release, with which this version must run in one cluster.
+LAST_RELEASE=104104aa
 
 # with_programs COMMAND...: runs a script on the programs that the tests are built with.
 with_programs() {
@@ -111,19 +68,18 @@ all_tests_are_modules() {
 # ---- the lints ----------------------------------------------------------------------------------
 
 stage_format() {
-  # A toolchain of rustup's minimal profile lacks rustfmt and clippy.
+  # A toolchain of rustup's minimal profile lacks rustfmt.
   cargo fmt --version >/dev/null 2>&1 || rustup component add rustfmt
-  local dir
-  for dir in "${WORKSPACES[@]}"; do (cd "$dir" && cargo fmt --all --check); done
+  cargo fmt --all --check
   all_tests_are_modules
 }
 
 stage_shell_lints() {
   if apt_install shellcheck:shellcheck; then
-    shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,licences,rust-tests}.sh ci/test-deps/check.sh \
+    shellcheck --external-sources .ci/run .ci/*.sh ci/{lanes,licences,released,rust-tests}.sh ci/test-deps/check.sh \
       deploy/package.sh deploy/packages/kubernetes.sh deploy/systemd/quorate-unit client/python/wheels.sh \
       ci/tests/*.sh cluster/{prebuilt,promises,test}.sh {ci,cluster}/observe/{,page/}check.sh local/*.sh \
-      .cargo/rustc-for-tests
+      .cargo/rustc-quick
   else
     skipped shellcheck 'it is not installed (Debian: shellcheck)'
   fi
@@ -135,7 +91,7 @@ stage_workflows() {
   good "the workflows are valid"
 }
 
-stage_licences() { ci/licences.sh "${WORKSPACES[@]}"; }
+stage_licences() { ci/licences.sh; }
 
 stage_python_lints() { client/python/lint.sh; }
 
@@ -143,18 +99,45 @@ stage_go_lints() { client/go/check.sh --lint; }
 
 stage_typescript_lints() { client/typescript/check.sh --lint; }
 
-stage_lints() {
-  cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+# Clippy runs inside the build of the tests (.cargo/rustc-quick).
+stage_rust_lints() {
   ci/test-deps/check.sh
-  first_build
-  with_progress workspace clippy --all-targets --features quorate-jepsen/ssh-hosts -- -D warnings
-  (cd jepsen/sim && with_progress cargo clippy --profile quick --locked --all-targets -- -D warnings)
+  build_tests
+  no_warnings workspace build "${SHORT_BUILD[@]}"
   client/python/check.sh --lint
-  bench/kafka/check.sh
-  services/kafka/clients/check.sh --lint
 }
 
 # ---- the short tier -----------------------------------------------------------------------------
+
+stage_build() { build_tests; }
+
+need_test_tools() {
+  apt_install ip:iproute2 nft:nftables iptables:iptables ||
+    warn "tests of network faults need iproute2, nftables and iptables"
+  apt_install kcat:kcat || warn "tests of stored Kafka topics need kcat"
+  need_faketime
+}
+
+stage_rust() {
+  need_test_tools
+  if ((${#cargo_arguments[@]})); then
+    run_filtered "${cargo_arguments[@]}"
+    return
+  fi
+  build_tests
+  local code=0
+  run_tests "$(short_tier)" --workspace --exclude quorate-bench --tests || code=$?
+  workspace test --exclude quorate-bench --no-fail-fast --doc || code=$?
+  return "$code"
+}
+
+# The plan reports its own skips, so no exit code is excused.
+stage_faults() { with_programs jepsen/run.sh ci; }
+
+# Its time is simulated, so it can yield to every other test.
+stage_simulation() { nice -n 19 jepsen/sim.sh ci; }
+
+# ---- what CI adds -------------------------------------------------------------------------------
 
 stage_scripts() {
   local script
@@ -163,31 +146,54 @@ stage_scripts() {
 
 stage_alerts() { ci/observe/check.sh --optional; }
 
-stage_build() {
-  build_tests
-  jepsen/sim.sh build
+# -race lets Go reuse the packages that its lints have compiled.
+stage_build_sdks() {
   client/python/check.sh --build
   PATH=$PATH:/usr/local/go/bin
   # The stages that need Go report it if it is missing.
   command -v go >/dev/null || return 0
   go -C client/go build -race ./...
-  go -C services/kafka/clients/go build -race ./adapter ./franz
   go -C client/conformance/kafka build -o /dev/null .
 }
 
-stage_rust() {
-  apt_install ip:iproute2 nft:nftables iptables:iptables ||
-    warn "tests of network faults need iproute2, nftables and iptables"
-  need_faketime
-  if ((${#cargo_arguments[@]})); then
-    run_filtered "${cargo_arguments[@]}"
-    return
+stage_sdk_units() {
+  local sdk
+  for sdk in go python typescript; do in_memory "client/$sdk/check.sh" --without-nodes; done
+}
+
+# The scenarios need the Python binding and the compiled TypeScript client.
+build_sdks() {
+  client/python/check.sh --build
+  if command -v npm >/dev/null; then
+    (cd client/typescript && npm ci --ignore-scripts --no-audit --no-fund && npm run --silent build)
   fi
+}
+
+stage_conformance() {
+  passed sdk-units || build_sdks
+  GOFLAGS="${GOFLAGS:-} -race" in_memory with_programs client/conformance/check.sh
+}
+
+# ---- the wide tier ------------------------------------------------------------------------------
+
+# Builds and lints what the short tier leaves out.
+stage_build_wide() {
   build_tests
-  local code=0 filter skips=()
-  for filter in benchmarks:: "${LONG_TESTS[@]}" "$DISK_HEAVY_TEST"; do skips+=(--skip "$filter"); done
-  run_tests --tests -- "${skips[@]}" || code=$?
-  workspace test --no-fail-fast --doc || code=$?
+  local rest=(--bins --tests --examples --bench '*')
+  with_progress workspace build "${rest[@]}"
+  no_warnings workspace build "${rest[@]}"
+  with_progress some_packages test --no-run -p quorate-jepsen --lib
+  no_warnings some_packages test --no-run -p quorate-jepsen --lib
+  bench/kafka/check.sh
+  services/kafka/clients/check.sh --lint
+}
+
+stage_wide_rust() {
+  need_test_tools
+  with_progress workspace build --bins --example conformance
+  local code=0
+  run_tests "package(quorate-bench) | (all() - ($(short_tier)) - $BENCHMARKS)" --workspace --tests || code=$?
+  run_tests 'all()' -p quorate-test-deps -p quorate-jepsen --lib || code=$?
   return "$code"
 }
 
@@ -197,29 +203,29 @@ stage_python() { in_memory with_programs client/python/check.sh; }
 
 stage_typescript() { in_memory with_programs client/typescript/check.sh; }
 
-# The scenarios need the Python binding and the compiled TypeScript client.
-build_sdks() {
-  client/python/check.sh --build
-  if command -v npm >/dev/null && [[ " ${stages[*]} " != *" typescript "* ]]; then
-    (cd client/typescript && npm ci --ignore-scripts --no-audit --no-fund && npm run --silent build)
-  fi
-}
-
-# Here and for Kafka, -race lets Go reuse the packages that earlier stages have compiled.
-stage_conformance() {
-  build_sdks
-  GOFLAGS="${GOFLAGS:-} -race" in_memory with_programs client/conformance/check.sh
-}
-
 stage_kafka() {
   GOFLAGS="${GOFLAGS:-} -race" in_memory with_programs services/kafka/clients/check.sh --against quorate kcat franz-go
 }
 
+has_manual_tools() {
+  apt_install python3:python3 curl:curl openssl:openssl kcat:kcat && return 0
+  skipped manual "it needs python3, curl, openssl and kcat"
+  return 1
+}
+
 stage_manual() {
-  apt_install python3:python3 curl:curl openssl:openssl kcat:kcat ||
-    { skipped manual "it needs python3, curl, openssl and kcat"; return; }
+  has_manual_tools || return 0
   in_memory with_programs ci/manual.py
 }
+
+stage_released() {
+  has_manual_tools || return 0
+  in_memory with_programs ci/released.sh "$LAST_RELEASE"
+}
+
+stage_faults_in_service() { with_programs jepsen/run.sh ci --in-service; }
+
+# ---- the long tier ------------------------------------------------------------------------------
 
 # fault_suite ARGUMENTS...: its exit code 254 means that a fault is impossible here, or that the arguments are wrong.
 fault_suite() {
@@ -230,35 +236,15 @@ fault_suite() {
   }
 }
 
-# The plan reports its own skips, so no exit code is excused.
-stage_faults() {
-  with_programs jepsen/run.sh ci
-  with_programs jepsen/run.sh ci --in-service
-}
-
-# Its time is simulated, so it can yield to every other test.
-stage_simulation() { nice -n 19 jepsen/sim.sh ci; }
-
-# ---- the long tier ------------------------------------------------------------------------------
-
 stage_rustdoc() {
   first_build
   # Module documentation is for the module's developers, so it may link to private items.
   RUSTDOCFLAGS="${RUSTDOCFLAGS:-} -D warnings -A rustdoc::private_intra_doc_links" workspace doc --no-deps --quiet
 }
 
-stage_long_rust() {
-  need_faketime
-  build_tests
-  local code=0
-  run_tests --tests -- "${LONG_TESTS[@]}" || code=$?
-  workspace test --test all -- "$DISK_HEAVY_TEST" || code=$?
-  return "$code"
-}
-
 stage_benchmarks() {
   bench/kafka/check.sh --test
-  build_tests
+  with_progress workspace build --bins
   workspace test --no-fail-fast --test cli benchmarks::
 }
 
@@ -272,17 +258,17 @@ stage_sdk_faults() {
 stage_kafka_clients() {
   build_sdks
   with_programs services/kafka/clients/check.sh
-  with_programs services/kafka/clients/check.sh --next-to "${RELEASES[-1]}"
+  with_programs services/kafka/clients/check.sh --next-to "$LAST_RELEASE"
   with_programs services/kafka/clients/check.sh --own-suites
   local accepted=$TARGET_DIR/accepted-batches
-  QUORATE_FUZZ_CASES=200000 QUORATE_FUZZ_ACCEPTED=$accepted run_tests --test all -- mutations::
+  QUORATE_FUZZ_CASES=200000 QUORATE_FUZZ_ACCEPTED=$accepted run_tests 'test(mutations::)' --workspace --test all
   services/kafka/clients/check.sh --decode "$accepted"
   rm "$accepted"
 }
 
 stage_kafka_faults() {
   with_programs jepsen/kafka.sh
-  with_programs jepsen/kafka.sh --next-to "${RELEASES[-1]}"
+  with_programs jepsen/kafka.sh --next-to "$LAST_RELEASE"
 }
 
 stage_browser() {
@@ -304,6 +290,7 @@ stage_ssh() {
     { skipped ssh "the tests need root and openssh-server"; return; }
   use_static_rocksdb
   build_tests --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts
+  no_warnings workspace build --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts --test ssh
   workspace test --features quorate-raft-node/planted,quorate-jepsen/ssh-hosts --test ssh -- --test-threads 2
 }
 
@@ -381,14 +368,9 @@ stage_long_sites() {
 stage_long_scale() {
   build_tests
   fault_suite scale --rounds 2
-  local release program open
-  for release in "${RELEASES[@]}"; do
-    program=$(client/conformance/released/build.sh "$release")
-    # The first release has no TLS.
-    open=()
-    [[ $release != "${RELEASES[0]}" ]] || open=(--open)
-    fault_suite scale --sdk "$program" "${open[@]}"
-  done
+  local program
+  program=$(client/conformance/released/build.sh "$LAST_RELEASE")
+  fault_suite scale --sdk "$program"
 }
 
 stage_long_simulation() {
@@ -439,10 +421,7 @@ damage_mutant() {
   fi
 }
 
-stage_upgrades() {
-  local release
-  for release in "${RELEASES[@]}"; do with_programs jepsen/upgrade.sh "$release"; done
-}
+stage_upgrades() { with_programs jepsen/upgrade.sh "$LAST_RELEASE"; }
 
 stage_kubernetes() { with_programs deploy/packages/kubernetes.sh; }
 
@@ -461,7 +440,7 @@ stage_install() {
   # shellcheck disable=SC2064  # the variable is local
   trap "QUORATE_RUN_DIR='$work/run' '$ROOT/cluster/down.sh' >/dev/null; rm -rf '$work'" EXIT
   (cd "$work" && use_plain_build && unset CARGO_TARGET_DIR &&
-    with_progress cargo install --locked --git "file://$ROOT" --root "$work" quorate-raft-node quorate-cluster)
+    with_progress cargo install --locked --git "file://$ROOT" --root "$work" quorate-raft-node quorate-cluster quorate-bench)
   QUORATE_BIN_DIR=$work/bin QUORATE_RUN_DIR=$work/run QUORATE_BASE_PORT=11501 cluster/quickstart.sh
   [[ $(uname -m) != x86_64 ]] || grep -qa crc32c_3way "$work/bin/quorate-node" ||
     die "RocksDB computes its checksums in software"
@@ -472,7 +451,7 @@ stage_install() {
 
 # Looks for tests of real nodes that fail only sometimes: repeats them while each core has a busy loop.
 stage_repeat() {
-  build_tests
+  with_progress workspace build --bins --tests --example conformance
   local round core loops=() failures=0
   for ((core = 0; core < $(nproc); core++)); do
     timeout 6h sh -c 'while :; do :; done' &
@@ -482,7 +461,7 @@ stage_repeat() {
   trap "kill ${loops[*]}" EXIT
   for ((round = 1; round <= ${QUORATE_REPEAT:-20}; round++)); do
     title "Round $round"
-    QUORATE_SEED=$((QUORATE_SEED + round)) run_tests --test all --test cli -- --skip benchmarks:: ||
+    QUORATE_SEED=$((QUORATE_SEED + round)) run_tests "all() - $BENCHMARKS" --workspace --test all --test cli ||
       failures=$((failures + 1))
   done
   ((failures == 0)) || die "$failures rounds failed"

@@ -13,8 +13,10 @@ source "$ROOT/ci/lanes.sh"
 usage() {
   cat <<TEXT
 Usage: ci/test.sh [STAGE...]           the short tier of the tests; fixed seeds
-       ci/test.sh --lints              formatting, lints and type checks; CI runs them, and then the short tier
-       ci/test.sh --full [STAGE...]    the lints, the short and the long tier; fresh seeds
+       ci/test.sh --lints              formatting, lints and type checks
+       ci/test.sh --ci                 the lints, the short tier, and the other SDKs; .ci/run runs this
+       ci/test.sh --wide               the wide tier: the other tests with processes
+       ci/test.sh --full [STAGE...]    all of that, and the long tier; fresh seeds
        ci/test.sh FILTER               the Rust tests whose names contain FILTER; takes cargo test's options
 
 Each stage can run alone, and installs and builds what it needs. Nothing is retried. With a FILTER, only the test
@@ -22,6 +24,8 @@ programs that have such a test are built.
 
   lints        ${LINTS[*]}
   short tier   ${SHORT[*]}
+  CI adds      ${CI_EXTRAS[*]}
+  wide tier    ${WIDE[*]}
   long tier    ${LONG[*]}
   on request   ${ON_REQUEST[*]}
 
@@ -32,10 +36,10 @@ Environment:
   QUORATE_SEED         the seed of all tests [1; with --full a fresh one]
   QUORATE_ALLOW_SKIPS  more declared skips: their names, separated by commas
   QUORATE_REPEAT       rounds of the stage "repeat" [20]
-  QUORATE_PREBUILT     "no" compiles RocksDB and does without nextest, even where micromamba is installed [yes]
+  QUORATE_PREBUILT     "no" compiles RocksDB, zstd and nextest, even where micromamba is installed [yes]
 
 Examples:
-  ci/test.sh lints rust
+  ci/test.sh rust-lints rust
   ci/test.sh service::tls
   ci/test.sh --full upgrades mutants
   CI=true QUORATE_ALLOW_SKIPS=mount,netns ci/test.sh
@@ -44,7 +48,7 @@ Exit codes: 0 passed, 1 a stage failed or a skip was not declared, 2 wrong argum
 TEXT
 }
 
-is_stage() { [[ " ${LINTS[*]} ${SHORT[*]} ${LONG[*]} ${ON_REQUEST[*]} " == *" $1 "* ]]; }
+is_stage() { [[ " ${LINTS[*]} ${SHORT[*]} ${CI_EXTRAS[*]} ${WIDE[*]} ${LONG[*]} ${ON_REQUEST[*]} " == *" $1 "* ]]; }
 
 # Whether the data of all test clusters that run at once fits into /dev/shm.
 has_memory_for_data() {
@@ -57,24 +61,30 @@ has_memory_for_data() {
 full=no stages=("${SHORT[@]}") seed=${QUORATE_SEED:-1} cargo_arguments=()
 case ${1:-} in
   -h | --help) usage; exit 0 ;;
-  --lints)
-    (($# == 1)) || { echo "--lints takes no arguments; see --help" >&2; exit 2; }
-    set -- "${LINTS[@]}"
+  --lints | --ci | --wide)
+    (($# == 1)) || { echo "$1 takes no arguments; see --help" >&2; exit 2; }
+    ;;&
+  --lints) set -- "${LINTS[@]}" ;;
+  --ci) set -- "${LINTS[@]}" "${SHORT[@]}" "${CI_EXTRAS[@]}" ;;
+  --wide) set -- "${WIDE[@]}" ;;
+  --full)
+    full=yes seed=${QUORATE_SEED:-$SRANDOM}
+    shift
+    (($#)) || set -- "${LINTS[@]}" "${SHORT[@]}" "${CI_EXTRAS[@]}" "${WIDE[@]}" "${LONG[@]}"
     ;;
-  --full) full=yes stages=("${LINTS[@]}" "${SHORT[@]}" "${LONG[@]}") seed=${QUORATE_SEED:-$SRANDOM}; shift ;;
 esac
 if (($#)) && [[ $full == no ]] && ! is_stage "$1"; then
   stages=(rust) cargo_arguments=("$@")
 elif (($#)); then
   for stage; do is_stage "$stage" || { echo "there is no stage $stage; see --help" >&2; exit 2; }; done
-  stages=("$@")
+  mapfile -t stages < <(printf '%s\n' "$@" | awk '!seen[$0]++')
 fi
 
 "$ROOT/cluster/setup.sh"
 need_cargo
-use_test_flags
-use_prebuilt_rocksdb
-export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/.cargo/rustc-for-tests}
+# A toolchain of rustup's minimal profile lacks it, and the build of the tests runs it.
+cargo clippy --version >/dev/null 2>&1 || rustup component add clippy
+use_quick_build
 # Help texts show the variable, and a test compares them with the manual.
 unset QUORATE_PROFILE
 cd "$ROOT"

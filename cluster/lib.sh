@@ -11,8 +11,8 @@ ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd -P)
 RUN_DIR=${QUORATE_RUN_DIR:-$ROOT/.run}
 BASE_PORT=${QUORATE_BASE_PORT:-7101}
 NODES=3
-# cargo's profile: release, dist (docs/adr/0014) or quick (for tests).
-PROFILE=${QUORATE_BUILD_PROFILE:-release}
+# cargo's profile (docs/adr/0001): quick, which the quickstart and the tests share, release or dist.
+PROFILE=${QUORATE_BUILD_PROFILE:-quick}
 TARGET_DIR=${CARGO_TARGET_DIR:-$ROOT/target}
 # Programs from elsewhere than this checkout's build; then nothing is built.
 BIN_DIR=${QUORATE_BIN_DIR:-$TARGET_DIR/$PROFILE}
@@ -69,17 +69,22 @@ need_cargo() {
     "curl --proto '=https' --tlsv1.2 -sSf https://sh.rustup.rs | sh -s -- -y   (see https://rustup.rs)"
 }
 
-# Makes cargo compile with the flags of the simulation (jepsen/sim/.cargo/config.toml), so that all tests share
-# their compiled packages.
-use_test_flags() {
-  export RUSTFLAGS='--cfg tokio_unstable --cfg getrandom_backend="linux_getrandom"'
+# Sets up cargo for PROFILE. Scripts that build `quick` must all call this, or each would compile everything again.
+use_quick_build() {
+  use_prebuilt_rocksdb
+  [[ $PROFILE == quick ]] || return 0
+  use_prebuilt_zstd
+  export RUSTC_WRAPPER=${RUSTC_WRAPPER:-$ROOT/.cargo/rustc-quick}
   # The variable overrides the profile, and many CI systems set it. A run must find what a developer has built.
-  [[ $PROFILE != quick ]] || export CARGO_INCREMENTAL=1
+  export CARGO_INCREMENTAL=1
+  # It would replace the flags in .cargo/config.toml.
+  unset RUSTFLAGS
 }
 
-# Undoes the settings for tests, for a build as users make it.
+# Undoes that, for a build as users make it.
 use_plain_build() {
-  unset RUSTFLAGS CARGO_INCREMENTAL CARGO_BUILD_BUILD_DIR
+  unset CARGO_INCREMENTAL CARGO_BUILD_BUILD_DIR ZSTD_SYS_USE_PKG_CONFIG
+  [[ ${RUSTC_WRAPPER:-} != "$ROOT/.cargo/rustc-quick" ]] || unset RUSTC_WRAPPER
   use_static_rocksdb
 }
 
@@ -134,11 +139,16 @@ first_build() {
   info "the first build compiles over 300 packages; docs/internals/building.md says how long that takes"
 }
 
+# build [CARGO_OPTION...]: builds the node and the command line.
+# shellcheck disable=SC2120  # only the benchmarks pass options
 build() {
   [[ -z ${QUORATE_BIN_DIR:-} ]] || return 0
-  use_prebuilt_rocksdb
+  local to_build=(-p quorate-raft-node -p quorate-cluster)
+  # It gives the libraries the features that they have in the tests.
+  [[ $PROFILE != quick ]] || to_build+=(-p quorate-test-deps)
+  use_quick_build
   first_build
-  (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked -p quorate-raft-node -p quorate-cluster --bins)
+  (cd "$ROOT" && with_progress cargo build --profile "$PROFILE" --locked "${to_build[@]}" --bins "$@")
 }
 
 # The user's profile and credentials are for another cluster than the one that these scripts start.

@@ -75,3 +75,9 @@ use_static_rocksdb() {
   unset ROCKSDB_LIB_DIR
   export QUORATE_PREBUILT=no
 }
+
+# Makes cargo link a prebuilt zstd where that is possible. It is a static library, so programs don't need the folder.
+use_prebuilt_zstd() {
+  command -v pkg-config >/dev/null && prebuilt zstd || return 0
+  export ZSTD_SYS_USE_PKG_CONFIG=1 PKG_CONFIG_PATH=$PREBUILT_DIR/zstd/lib/pkgconfig
+}

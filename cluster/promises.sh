@@ -26,7 +26,7 @@ start_behind_relay() {
     port=$(peer_port "$n")
     start_node "$n" --set "listen.peer=127.0.0.1:$((port + 50))" --set "listen.advertise_peer=127.0.0.1:$port"
   done
-  coproc RELAY { exec "$BIN_DIR/quorate" bench delay --scripted --nodes "$NODES" --base-port "$(peer_port 1)"; }
+  coproc RELAY { exec -a quorate-relay "$BIN_DIR/quorate" "$(peer_port 1)" "$NODES"; }
   relay_pid=$! from_relay=${RELAY[0]} to_relay=${RELAY[1]}
   read -r -t 10 line <&"$from_relay" || die "the relay did not start"
 }

@@ -31,7 +31,7 @@ Environment:
   QUORATE_BASE_PORT  the first port for clients [7101]; peers use 100 and 150 more, and HTTP 200 more
   QUORATE_RUN_DIR    the directory for data and logs [.run in this repository]
   QUORATE_BIN_DIR    run quorate and quorate-node from this directory, instead of building them
-  QUORATE_BUILD_PROFILE  the profile to build: release, or dist as in the packages [release]
+  QUORATE_BUILD_PROFILE  the profile to build: quick, release, or dist as in the packages [quick]
 TEXT
 }
 
@@ -173,7 +173,7 @@ if [[ -z ${QUORATE_BIN_DIR:-} ]]; then
   need_cargo
 fi
 build
-good "$(quorate --version) in ${BIN_DIR#"$ROOT"/}"
+good "$(quorate --version | sed -n 1p) in ${BIN_DIR#"$ROOT"/}"
 
 for ((n = 1; n <= NODES; n++)); do stop_node "$n"; done
 wipe_run_dir
@@ -212,6 +212,10 @@ In a browser: http://127.0.0.1:$((BASE_PORT + 200))/ shows how the cluster is.
   cluster/down.sh           # stop it, and keep its data
   cluster/down.sh --wipe    # stop it, and delete its data
 TEXT
+if [[ $(built_profile) == quick ]]; then
+  echo
+  echo "This build is not for measuring. For that, run: QUORATE_BUILD_PROFILE=release cluster/quickstart.sh"
+fi
 if [[ $correct == yes ]]; then
   printf '\n%sEverything was correct.%s\n' "$BOLD$GREEN" "$PLAIN"
 else

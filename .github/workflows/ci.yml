@@ -1,15 +1,17 @@
-# Runs the lints and the short tier of the tests, as .ci/run does on a developer's machine.
+# Runs .ci/run for each pull request, and the wide tier every night.
 name: ci
 
 on:
   pull_request:
   workflow_dispatch:
+  schedule:
+    - cron: '17 2 * * *'
 
 permissions:
   contents: read
 
 concurrency:
-  group: ci-${{ github.ref }}
+  group: ci-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -20,6 +22,8 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+          # The wide tier takes the manual of the last release from the history.
+          fetch-depth: 0
       # It brings RocksDB, which would otherwise be compiled.
       - uses: mamba-org/setup-micromamba@v2
       - uses: actions/setup-go@v6
@@ -30,4 +34,4 @@ jobs:
         with:
           node-version: lts/*
       # Network namespaces and loop mounts need root, and in CI a skipped check fails the run.
-      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" CI=true .ci/run
+      - run: sudo env "PATH=$PATH" "RUSTUP_HOME=$HOME/.rustup" CI=true .ci/run ${{ github.event_name == 'schedule' && '--wide' || '' }}

@@ -1,20 +1,18 @@
 #!/usr/bin/env bash
 # The crates of top-level folders depend on each other in one direction only. Cargo refuses a cycle
-# of crates, but a folder can hold several crates, in several workspaces.
+# of crates, but a folder can hold several crates.
 set -euo pipefail
 # shellcheck source=ci/tests/expect.sh
 source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
 need_cargo
 
-# dependencies REPOSITORY WORKSPACE...: prints a line "FOLDER USED_FOLDER" for each dependency
+# dependencies REPOSITORY: prints a line "FOLDER USED_FOLDER" for each dependency
 # within the repository, including optional ones and those of tests and build scripts.
 dependencies() {
-  local root workspace
+  local root
   root=$(realpath -- "$1")
-  for workspace in "${@:2}"; do
-    cargo tree --manifest-path "$root/$workspace/Cargo.toml" --locked --color never --workspace \
-      --all-features --depth 1 --no-dedupe --prefix depth || return
-  done | awk -v root="($root/" '
+  cargo tree --manifest-path "$root/Cargo.toml" --locked --color never --workspace \
+    --all-features --depth 1 --no-dedupe --prefix depth | awk -v root="($root/" '
     index($0, root) {
       folder = substr($0, index($0, root) + length(root))
       sub("[/)].*", "", folder)
@@ -22,7 +20,7 @@ dependencies() {
     }'
 }
 
-dependencies "$ROOT" . jepsen/sim client/python >"$WORK/ours"
+dependencies "$ROOT" >"$WORK/ours"
 run 0 grep -x 'raft-node local' "$WORK/ours"
 run 0 tsort "$WORK/ours"
 good "there is no cycle between top-level folders"
@@ -39,6 +37,6 @@ crate lower 'inner.path = "../upper/inner"'
 crate upper/inner
 printf '[workspace]\nresolver = "3"\nmembers = ["upper"]\n' >"$WORK/Cargo.toml"
 run 0 cargo generate-lockfile --offline --manifest-path "$WORK/Cargo.toml"
-dependencies "$WORK" . >"$WORK/cyclic"
+dependencies "$WORK" >"$WORK/cyclic"
 run 1 tsort "$WORK/cyclic"
 good "a cycle through a nested crate is found"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Every page and section of the manual that code, scripts or alert rules name exists. That includes those in
-# released-alert-links.txt. The relative links between pages are checked by cluster/tests/cli/docs.rs.
+# Every page and section of the manual that code, scripts or alert rules name exists.
+# The relative links between pages are checked by cluster/tests/cli/docs.rs.
 set -euo pipefail
 # shellcheck source=ci/tests/expect.sh
 source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
@@ -50,7 +50,6 @@ check() {
 
 run 0 mentions "$ROOT"
 prints ./deploy/observe/quorate.rules.yml:
-prints ./ci/tests/released-alert-links.txt:
 run 0 check "$ROOT"
 good "the pages and sections that code and alert rules name exist"
 

@@ -20,7 +20,7 @@ checkout() {
   echo "fn main() { println!(\"I am $1\"); }" >"$dir/src/main.rs"
   cat >"$dir/ci/test.sh" <<'SCRIPT'
 #!/bin/sh -e
-if [ "$*" = --lints ]; then echo 'the lints ran'; exit "${LINTS_CODE:-0}"; fi
+if [ "$*" = --ci ]; then set -- "echo all of CI; exit ${CI_CODE:-0}"; fi
 cargo build --offline
 target/debug/tiny
 eval "$*"
@@ -41,11 +41,11 @@ prints 'I am one'
 does_not_print Compiling
 good "an equal checkout at another path compiles nothing"
 
-run 1 env LINTS_CODE=1 "$one"
-prints 'the lints ran'
-does_not_print 'I am one'
-run 0 env LINTS_CODE=1 "$one" true
-good "the lints come first and can fail the run, unless it has arguments"
+run 1 env CI_CODE=1 "$one"
+prints 'all of CI'
+run 0 env CI_CODE=1 "$one" true
+does_not_print 'all of CI'
+good "without arguments, it runs all of CI, and has its exit code"
 
 run 0 "$two"
 prints 'I am two'

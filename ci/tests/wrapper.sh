@@ -1,10 +1,12 @@
 #!/usr/bin/env bash
-# With .cargo/rustc-for-tests, a crate is compiled incrementally from its second compilation on.
+# With .cargo/rustc-quick, a crate is compiled incrementally from its second compilation on, and clippy lints it.
 set -euo pipefail
 # shellcheck source=ci/tests/expect.sh
 source "$(dirname "${BASH_SOURCE[0]}")/expect.sh"
+# shellcheck source=ci/rust-tests.sh
+source "$ROOT/ci/rust-tests.sh"
 need_cargo
-export RUSTC_WRAPPER=$ROOT/.cargo/rustc-for-tests CARGO_INCREMENTAL=1 CARGO_TARGET_DIR="$WORK/a target"
+export RUSTC_WRAPPER=$ROOT/.cargo/rustc-quick CARGO_INCREMENTAL=1 CARGO_TARGET_DIR="$WORK/a target"
 unset CARGO_BUILD_BUILD_DIR
 
 cd "$WORK"
@@ -24,3 +26,11 @@ does_not_print tiny
 compile second
 prints tiny
 good "only a crate that is compiled again gets an incremental cache"
+
+run 0 no_warnings cargo build --offline --tests
+echo 'pub fn is_empty(text: &str) -> bool { text.len() == 0 }' >src/lib.rs
+for _compiled_and_cached in 1 2; do
+  run 1 no_warnings cargo build --offline --tests
+  prints 'clippy::len_zero'
+done
+good "a lint in a library fails the build of its tests, also from the cache"

@@ -1,7 +1,9 @@
 #!/usr/bin/env bash
 # Tests the Python SDK: builds the wheel, installs it into an empty environment, and tests it there. With
-# QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with real nodes. lint.sh has the lints
-# of the Python code. With --lint, this only lints the binding, and with --build, it only compiles it.
+# QUORATE_BIN_DIR, the folder with `quorate-node` and `quorate`, it also tests with real nodes. With --without-nodes,
+# it leaves those tests out on purpose. lint.sh has the lints of the Python code. With --lint, this only lints the
+# binding, and with --build, it only compiles it. With --examples-of CHECKOUT, it runs only the programs in the manual
+# of another version.
 #
 # With --install, it follows the manual instead: it installs a release wheel, and the last commit from a git URL.
 # That takes ten minutes or more.
@@ -31,16 +33,14 @@ if [[ $* == --install ]]; then
   install git "git+file://$ROOT#subdirectory=client/python"
   exit
 fi
-[[ $* =~ ^(--lint|--build)?$ ]] || die 'usage: check.sh [--lint | --build | --install]'
-PROFILE=quick use_test_flags
+[[ $* =~ ^(--lint|--build|--without-nodes|--examples-of\ .+)?$ ]] ||
+  die 'usage: check.sh [--lint | --build | --without-nodes | --examples-of CHECKOUT | --install]'
+PROFILE=quick use_quick_build
 
 if [[ $* == --lint ]]; then
-  cargo metadata --locked --format-version 1 >/dev/null ||
-    { echo 'run in client/python: cargo update --workspace' >&2; exit 1; }
-  version() { sed -n 's/^version = //p' "$1" | head -1; }
-  [[ $(version Cargo.toml) == $(version ../../Cargo.toml) ]] ||
-    { echo "give client/python/Cargo.toml the version $(version ../../Cargo.toml)" >&2; exit 1; }
-  with_progress cargo clippy --profile quick --locked --features shared -- -D warnings
+  source "$ROOT/ci/rust-tests.sh"
+  # Clippy runs inside the build (.cargo/rustc-quick).
+  no_warnings maturin build --profile quick --locked --features shared --out "$work"
   exit
 fi
 
@@ -57,5 +57,12 @@ empty=$work/empty/bin/python
 "$empty" -m mypy.stubtest quorate._native
 
 title 'tests'
-[[ -n ${QUORATE_BIN_DIR:-} ]] || skipped python-nodes 'QUORATE_BIN_DIR is not set'
-"$empty" -m pytest -p no:cacheprovider --basetemp "$work/pytest"
+selection=()
+if [[ $* == --without-nodes ]]; then
+  selection=(-m 'not nodes')
+elif [[ ${1:-} == --examples-of ]]; then
+  selection=("$2"/client/python/tests/test_{examples,getting_started}.py -k 'not test_docstring')
+elif [[ -z ${QUORATE_BIN_DIR:-} ]]; then
+  skipped python-nodes 'QUORATE_BIN_DIR is not set'
+fi
+"$empty" -m pytest -p no:cacheprovider --basetemp "$work/pytest" "${selection[@]}"

@@ -1,0 +1,5 @@
+# The deliberate breaks of this version, as the edits that docs/CHANGELOG.md asks of users. ci/released.sh applies them
+# to the manual and the examples of the last release.
+
+# The benchmarks are their own program.
+s/\bquorate bench\b/quorate-bench/g
