@@ -20,8 +20,8 @@ fn at(address: &str) -> ClientBuilder {
     Client::builder().endpoints([address])
 }
 
-#[test]
-fn a_token_is_sent_in_plaintext_to_this_machine_only() {
+#[tokio::test]
+async fn a_token_is_sent_in_plaintext_to_this_machine_only() {
     let token = AccessToken::generate();
     for address in ["127.0.0.1:1", "http://[::1]:1", "localhost:1", "http://LOCALHOST:1"] {
         at(address).token(token.secret()).build().expect(address);

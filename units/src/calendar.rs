@@ -127,7 +127,7 @@ impl<'a> Parts<'a> {
         if self.weekday.is_some_and(|weekday| weekday != date.weekday().to_monday_one_offset()) {
             return Err(format!("{date} is a {}", date.strftime("%A")));
         }
-        let civil = date.to_datetime(self.time.unwrap_or(Time::midnight()));
+        let civil = date.to_datetime(self.time.unwrap_or_default());
         civil.to_zoned(zone.clone()).map_err(|error| error.to_string())
     }
 

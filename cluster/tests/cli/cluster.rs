@@ -171,7 +171,7 @@ impl Cluster {
                     text = text.replace(&format!("then:{}\"", then + n), &format!("{now}\""));
                 }
             }
-            std::fs::write(&path, text).expect("a file");
+            std::fs::write(&path, text.replace("then:", "127.0.0.1:")).expect("a file");
             cluster.add(node);
         }
         cluster

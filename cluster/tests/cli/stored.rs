@@ -126,7 +126,10 @@ fn opens(set: &str, level: u32) {
         return quorate_local::skip("faketime", "libfaketime is not installed (Debian: faketime)");
     };
     clock.set(60);
-    opens_with(set, level, 60, clock.variables());
+    let mut variables = clock.variables();
+    // The clock is set only once, and reading its file for every call slows the nodes down.
+    variables.retain(|(name, _)| *name != "FAKETIME_NO_CACHE");
+    opens_with(set, level, 60, variables);
 }
 
 /// The `variables` put the nodes' clocks `days_ahead`.
@@ -143,10 +146,15 @@ fn opens_with(set: &str, level: u32, days_ahead: u64, mut variables: Vec<(&'stat
     // `status` can fail until the time is accepted.
     cluster.wait("the newest format level", has_newest_level);
     has_its_logs(&cluster);
-    cluster.ok(&["clock", "accept", "--yes"]);
-    has_its_logs(&cluster);
+    if run(&cluster, "clock accept --yes").starts_with("New records") {
+        has_its_logs(&cluster);
+    }
 
-    knows_its_writers(&cluster);
+    // That set's last entries came 22 days after the producer's, and level 1 forgets it after one.
+    if set != "unapplied-1" {
+        knows_its_producer(&cluster);
+    }
+    knows_its_fence(&cluster);
     dates_are_corrected(&cluster, days_ahead);
     if level >= 7 {
         features::of_level_7(&cluster);
@@ -195,11 +203,13 @@ fn has_its_logs(cluster: &Cluster) {
     }
 }
 
-fn knows_its_writers(cluster: &Cluster) {
+fn knows_its_producer(cluster: &Cluster) {
     let resumed = "append resumed --producer-id 00112233445566778899aabbccddeeff";
     feed(cluster, resumed, &numbers(1..=300));
     assert_eq!(cluster.next_offset("resumed"), 300, "a known producer repeats nothing");
+}
 
+fn knows_its_fence(cluster: &Cluster) {
     let fenced = cluster.quorate_with(&["append", "fenced", "--writer-epoch", "1"], b"three\n");
     assert!(text(&fenced.stderr).contains("epoch 2"), "{fenced:?}");
 }

@@ -37,35 +37,47 @@ fn serves_reads(history: &History, node: u64, group: u32, ticks: &Range<u64>) ->
 
 /// A valid run ends with all replicas of all groups at one index and with the same rows, so the stopped
 /// ones have caught up.
-#[test]
-fn a_group_stops_on_one_node_while_the_rest_works_and_catches_up_afterwards() {
-    let stop = |(at, node, group)| Planned {
-        at,
-        fault: Fault::StopGroup { who: Who::Node(node), group, ticks: STOPPED },
-    };
-    for seed in 1..=2 {
-        let outcome = run::run(&Plan {
-            fault_ticks: 16_000,
-            nodes: Some(3),
-            groups: Some(GROUPS),
-            recreated: Some(false),
-            principals: Some(false),
-            pipes: Some(false),
-            schedule: Some(STOPS.map(stop).to_vec()),
-            ..crate::runs::plan(seed)
-        });
-        assert_eq!(outcome.verdict(), Verdict::Valid, "seed {seed}: {:?}", outcome.violations);
-        assert_eq!(outcome.counts["stop-group"], 2);
-        let history = &outcome.history;
-        for (at, node, stopped) in STOPS {
-            let (during, after) = (at + 100..at + STOPPED - 100, at + STOPPED..u64::MAX);
-            for group in 0..GROUPS {
-                let what = format!("seed {seed}, group {group}, while n{node} lacks {stopped}");
-                let is_append = |op: Op| matches!(op.answer, Answer::Appended { .. });
-                assert!(answered(history, group, &during).any(is_append), "no appends: {what}");
-                assert_eq!(serves_reads(history, node, group, &during), group != stopped, "{what}");
+
+mod long_running {
+    use super::*;
+
+    #[test]
+    fn a_group_stops_on_one_node_while_the_rest_works_and_catches_up_afterwards() {
+        let stop = |(at, node, group)| Planned {
+            at,
+            fault: Fault::StopGroup { who: Who::Node(node), group, ticks: STOPPED },
+        };
+        for seed in 1..=2 {
+            let outcome = run::run(&Plan {
+                fault_ticks: 16_000,
+                nodes: Some(3),
+                groups: Some(GROUPS),
+                recreated: Some(false),
+                principals: Some(false),
+                pipes: Some(false),
+                schedule: Some(STOPS.map(stop).to_vec()),
+                ..crate::runs::plan(seed)
+            });
+            assert_eq!(outcome.verdict(), Verdict::Valid, "seed {seed}: {:?}", outcome.violations);
+            assert_eq!(outcome.counts["stop-group"], 2);
+            let history = &outcome.history;
+            for (at, node, stopped) in STOPS {
+                let (during, after) = (at + 100..at + STOPPED - 100, at + STOPPED..u64::MAX);
+                for group in 0..GROUPS {
+                    let what = format!("seed {seed}, group {group}, while n{node} lacks {stopped}");
+                    let is_append = |op: Op| matches!(op.answer, Answer::Appended { .. });
+                    assert!(answered(history, group, &during).any(is_append), "no appends: {what}");
+                    assert_eq!(
+                        serves_reads(history, node, group, &during),
+                        group != stopped,
+                        "{what}"
+                    );
+                }
+                assert!(
+                    serves_reads(history, node, stopped, &after),
+                    "seed {seed}: n{node} is back"
+                );
             }
-            assert!(serves_reads(history, node, stopped, &after), "seed {seed}: n{node} is back");
         }
     }
 }

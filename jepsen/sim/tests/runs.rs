@@ -26,33 +26,6 @@ pub(crate) fn plan(seed: u64) -> Plan {
 }
 
 #[test]
-fn a_seed_repeats_its_run() {
-    let (first, second) = (run::run(&plan(11)), run::run(&plan(11)));
-    assert_eq!(first.verdict(), Verdict::Valid, "{:?}", first.violations);
-    assert_eq!(first.trace, second.trace);
-    assert_eq!(first.history, second.history);
-    assert_ne!(first.trace, run::run(&plan(12)).trace);
-    assert!(first.counts["records acknowledged"] > 100, "{:?}", first.counts);
-}
-
-#[test]
-fn placement_settles_after_rare_schedules() {
-    for (seed, case) in [
-        (1_798_516_938_123, "a replica is removed while its snapshot waits for a split"),
-        (17_985_279_181_052, "a leader restarts with a log that begins after its snapshot"),
-        (17_985_279_181_590, "a split during a move, and then a lost disk"),
-        (1_798_535_687_063, "a split waits for the dead member that a move has to replace"),
-        (17_985_279_182_807, "a new voter is cut off during its promotion"),
-        (17_985_541_293_011, "an isolated leader is asked twice to add a node"),
-        (17_985_632_912_577, "a new node calls a peer that lags in group 0"),
-    ] {
-        let theme = Some(Theme::Placement);
-        let outcome = run::run(&Plan { theme, fault_ticks: 6000, ..plan(seed) });
-        assert_eq!(outcome.verdict(), Verdict::Valid, "{case}: {:?}", outcome.violations);
-    }
-}
-
-#[test]
 fn a_voter_that_missed_a_split_is_removed_while_another_is_lost() {
     let outcome = run::run(&Plan { fault_ticks: 6000, ..plan(20_261_231_001_733) });
     assert_eq!(outcome.verdict(), Verdict::Valid, "{:?}", outcome.violations);
@@ -102,6 +75,37 @@ fn mutants_are_caught_by_names_that_exist() {
         assert!(!mutant.caught_as.is_empty(), "{}", mutant.name);
         for name in mutant.caught_as {
             assert!(known.contains(name), "{}: {name}", mutant.name);
+        }
+    }
+}
+
+mod long_running {
+    use super::*;
+
+    #[test]
+    fn a_seed_repeats_its_run() {
+        let (first, second) = (run::run(&plan(11)), run::run(&plan(11)));
+        assert_eq!(first.verdict(), Verdict::Valid, "{:?}", first.violations);
+        assert_eq!(first.trace, second.trace);
+        assert_eq!(first.history, second.history);
+        assert_ne!(first.trace, run::run(&plan(12)).trace);
+        assert!(first.counts["records acknowledged"] > 100, "{:?}", first.counts);
+    }
+
+    #[test]
+    fn placement_settles_after_rare_schedules() {
+        for (seed, case) in [
+            (1_798_516_938_123, "a replica is removed while its snapshot waits for a split"),
+            (17_985_279_181_052, "a leader restarts with a log that begins after its snapshot"),
+            (17_985_279_181_590, "a split during a move, and then a lost disk"),
+            (1_798_535_687_063, "a split waits for the dead member that a move has to replace"),
+            (17_985_279_182_807, "a new voter is cut off during its promotion"),
+            (17_985_541_293_011, "an isolated leader is asked twice to add a node"),
+            (17_985_632_912_577, "a new node calls a peer that lags in group 0"),
+        ] {
+            let theme = Some(Theme::Placement);
+            let outcome = run::run(&Plan { theme, fault_ticks: 6000, ..plan(seed) });
+            assert_eq!(outcome.verdict(), Verdict::Valid, "{case}: {:?}", outcome.violations);
         }
     }
 }

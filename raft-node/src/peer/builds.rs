@@ -341,8 +341,9 @@ mod tests {
 
     use super::*;
     use crate::{
-        observe::Metrics, peer::refusals::Refusal, raft::tail_cache::TailCache,
-        write::levels::raise_to,
+        observe::Metrics,
+        peer::refusals::Refusal,
+        raft::{replay::raise_to, tail_cache::TailCache},
     };
 
     fn reported(version: &str, supported_level: u32, accepted_level: u32) -> pb::Build {

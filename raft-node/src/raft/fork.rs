@@ -18,11 +18,10 @@ use quorate_state_machine::{
     types::{LogIndex, LogPoint, Term, TimestampMs},
 };
 
-use super::{generations, log_storage::log_id, types::alias::StoredMembership};
+use super::{generations, log_storage::log_id, replay::raise_to, types::alias::StoredMembership};
 use crate::{
     durable::sync_dir,
     member::{Listed, NodeAddress, Placed},
-    write::levels::raise_to,
 };
 
 /// The fork's first entry.

@@ -5,6 +5,7 @@ use std::io;
 use quorate_proto::copy::v1::{Salvaged, Unconfirmed, UnconfirmedRemoval, Voters};
 use quorate_state_machine::{
     apply::ApplyItem,
+    command::RaiseLevel,
     entry::{EntryBuilder, EntryView},
     level::FormatLevel,
     store::{ReadView, Store},
@@ -18,7 +19,7 @@ use super::{
     state_machine::{adopt, apply_item},
     types::alias::StoredMembership,
 };
-use crate::{log_store::Point, write::levels::raise_to};
+use crate::log_store::Point;
 
 /// Logs that are compared at a time.
 const PAGE: usize = 1024;
@@ -36,6 +37,12 @@ pub async fn whole_log(
     let salvaged = all_entries(store, log, divided_at, progress).await?;
     raise_to_floor(store)?;
     Ok(salvaged)
+}
+
+/// The command that raises a group to a level that this build supports.
+pub(crate) fn raise_to(level: FormatLevel) -> RaiseLevel {
+    let version = level.version().expect("only known levels are supported here");
+    RaiseLevel { level, version: version.to_owned() }
 }
 
 /// Does for a private copy what a group below the floor does with a majority (`write::floor`). The

@@ -10,9 +10,12 @@ use anyhow::{Context as _, anyhow};
 use quorate_state_machine::{entry::EntryBuilder, level::FormatLevel};
 use tokio::sync::oneshot;
 
-use super::{levels::raise_to, stamps::Stamps};
+use super::stamps::Stamps;
 use crate::{
-    raft::group::{Group, Role},
+    raft::{
+        group::{Group, Role},
+        replay::raise_to,
+    },
     runtime,
 };
 

@@ -20,7 +20,10 @@ use super::{
 use crate::{
     member::NodeId,
     peer::{builds::Build, facts::PeerFacts},
-    raft::group::{Group, Role},
+    raft::{
+        group::{Group, Role},
+        replay::raise_to,
+    },
     runtime,
 };
 
@@ -200,12 +203,6 @@ impl Levels {
 fn settled_lists(groups: &[Group]) -> Option<Vec<LogIndex>> {
     let lists = groups.iter().map(Group::members);
     lists.map(|list| (!list.changing && !list.nodes.is_empty()).then_some(list.log_index)).collect()
-}
-
-/// The command that raises a group to a level that this build supports.
-pub(crate) fn raise_to(level: FormatLevel) -> RaiseLevel {
-    let version = level.version().expect("only known levels are supported here");
-    RaiseLevel { level, version: version.to_owned() }
 }
 
 fn report(group: &Group, level: FormatLevel, answer: Option<Answer>) {

@@ -140,7 +140,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::{raft::replay::tests::create, write::levels::raise_to};
+    use crate::raft::replay::{raise_to, tests::create};
 
     const STOPPED: TimestampMs = TimestampMs(1_790_000_000_000);
     const STARTED: TimestampMs = TimestampMs(STOPPED.0 + 60 * 86_400_000);

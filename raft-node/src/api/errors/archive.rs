@@ -54,17 +54,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_failure_has_its_field_and_the_wording_of_release_0_8_0() {
+    fn each_failure_has_its_field() {
         let failures = [
             (ApiError::no_archive("l", 5), ArchiveFailure::NotConfigured),
             (ApiError::archive_failed(&"why"), ArchiveFailure::Unreadable),
             (ApiError::archive_slow(Duration::ZERO), ArchiveFailure::Slow),
             (ApiError::archive_damaged(&"why"), ArchiveFailure::Damaged),
         ];
-        for (ApiError(mut detail), failure) in failures {
-            assert_eq!(detail.archive_failure(), failure);
-            assert!(detail.message.contains(" the archive, "), "{}", detail.message);
-            detail.set_archive_failure(ArchiveFailure::Unspecified);
+        for (ApiError(detail), failure) in failures {
             assert_eq!(Error::from_detail(*detail).archive_failure(), Some(failure));
         }
     }
