@@ -101,9 +101,10 @@ async fn the_page_shows_lagging_cursors_and_a_gap_for_a_lost_leader() {
     for lag in 0..13 {
         let log = format!("log-{lag}");
         create(&mut cluster.logs(leader), &log).await;
-        // A new cluster may not have reached the format level for cursors yet.
-        let set = || client.set_cursor(&log, "billing", CursorMode::Ordered, None, None);
-        quorate_local::until(std::time::Duration::from_secs(30), set).await.expect("a cursor");
+        client
+            .set_cursor(&log, "billing", CursorMode::Ordered, None, None)
+            .await
+            .expect("a cursor");
         if lag > 0 {
             append(&mut cluster.logs(leader), &log, &vec!["x"; lag]).await;
         }
@@ -118,7 +119,9 @@ async fn the_page_shows_lagging_cursors_and_a_gap_for_a_lost_leader() {
         values.map(Value::as_f64).collect()
     };
     let page = until(&cluster, other, "has lags and appends", |page| {
-        lags(page).into_iter().eq((3..13).rev()) && appends(page).iter().any(|n| *n > Some(0.0))
+        // The gap needs a second that only the first leader has led.
+        let has_appends = appends(page).len() >= 3 && appends(page).iter().any(|n| *n > Some(0.0));
+        lags(page).into_iter().eq((3..13).rev()) && has_appends
     })
     .await;
     let (cursors, worst) = (&page["cursors"], &page["cursors"]["top"][0]);

@@ -3,6 +3,7 @@
 use std::{fs, time::Instant};
 
 use quorate_client::copy::{Change, Cut, LinkKey, Open, ProveRequest, ProvenGroup, RunnerStatus};
+use quorate_proto::admin::v1::RunnerCause;
 use serde_json::{Value, json};
 
 use super::{
@@ -148,7 +149,13 @@ fn a_standby_replaces_a_runner_that_cannot_reach_the_source() {
         let request = ProveRequest {
             link: Some(key(&us).await),
             groups: vec![ProvenGroup { group: 0, run, log_index: 0 }],
-            runner: Some(RunnerStatus { name: "cut off".into(), problem, ..Default::default() }),
+            runner: Some(RunnerStatus {
+                name: "cut off".into(),
+                problem,
+                cause: RunnerCause::SourceGroups.into(),
+                groups: vec![0, 1],
+                ..Default::default()
+            }),
             ..ProveRequest::default()
         };
         let client = us.client();
