@@ -28,7 +28,7 @@ prints tiny
 good "only a crate that is compiled again gets an incremental cache"
 
 run 0 no_warnings cargo build --offline --tests
-echo 'pub fn is_empty(text: &str) -> bool { text.len() == 0 }' >src/lib.rs
+echo 'pub fn is_blank(text: &[u8]) -> bool { text.len() == 0 }' >src/lib.rs
 for _compiled_and_cached in 1 2; do
   run 1 no_warnings cargo build --offline --tests
   prints 'clippy::len_zero'

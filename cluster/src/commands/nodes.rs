@@ -35,8 +35,17 @@ pub fn groups(answers: &[NodeAnswer]) -> Vec<u32> {
     joined(answered(answers)).iter().map(|group| group.number).collect()
 }
 
+/// The failure if one of these nodes is too old for this command. Such a node is up, and may lead.
+pub fn too_old(answers: &[NodeAnswer]) -> Option<Failure> {
+    let mut errors = answers.iter().filter_map(|answer| answer.status.as_ref().err());
+    errors.find(|error| error.kind() == ErrorKind::Unsupported).cloned().map(Failure::from)
+}
+
 /// The failure when none of these nodes answered.
 pub fn no_answer(answers: &[NodeAnswer]) -> Failure {
+    if let Some(failure) = too_old(answers) {
+        return failure;
+    }
     let mut errors = answers.iter().filter_map(|answer| answer.status.as_ref().err());
     if let Some(refusal) = errors.clone().find(|error| is_refusal(error)) {
         return refusal.clone().into();
@@ -125,4 +134,24 @@ pub struct Node {
 pub fn answering(client: &Client, answers: &[NodeAnswer]) -> Vec<Node> {
     let answered = answers.iter().filter_map(|a| Some((a.status.as_ref().ok()?, &a.endpoint)));
     answered.map(|(s, e)| Node { id: s.node_id, admin: client.admin(e) }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failed(kind: wire::ErrorKind, message: &str) -> NodeAnswer {
+        let detail =
+            wire::ErrorDetail { kind: kind.into(), message: message.into(), ..Default::default() };
+        let endpoint = Endpoint::new("127.0.0.1:7101").unwrap();
+        NodeAnswer { endpoint, status: Err(Error::from_detail(detail)) }
+    }
+
+    #[test]
+    fn a_node_that_is_too_old_is_not_reported_as_down() {
+        let down = || failed(wire::ErrorKind::Unavailable, "down");
+        assert!(too_old(&[down()]).is_none());
+        let failure = no_answer(&[down(), failed(wire::ErrorKind::Unsupported, "upgrade first")]);
+        assert!(failure.what.ends_with("upgrade first"), "{}", failure.what);
+    }
 }

@@ -35,12 +35,11 @@ fn serves_reads(history: &History, node: u64, group: u32, ticks: &Range<u64>) ->
         .any(|op| history.claims.iter().any(|claim| claim.op == op.id && claim.node.0 == node))
 }
 
-/// A valid run ends with all replicas of all groups at one index and with the same rows, so the stopped
-/// ones have caught up.
-
 mod long_running {
     use super::*;
 
+    /// A valid run ends with all replicas of all groups at one index and with the same rows, so the stopped
+    /// ones have caught up.
     #[test]
     fn a_group_stops_on_one_node_while_the_rest_works_and_catches_up_afterwards() {
         let stop = |(at, node, group)| Planned {

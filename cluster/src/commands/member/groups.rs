@@ -95,6 +95,9 @@ impl Group {
                 return Err(nodes::no_answer(&answers));
             }
             if Instant::now() >= end {
+                if let Some(failure) = nodes::too_old(&answers) {
+                    return Err(failure);
+                }
                 return Err(Failure::refused(format!("group {} has no leader", self.number))
                     .advise("quorate status shows which nodes are up; a majority is needed"));
             }
