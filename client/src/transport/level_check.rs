@@ -78,7 +78,7 @@ struct State {
     asking: Option<WeakShared<Question>>,
 }
 
-/// See the module. One per connection.
+/// What the node on one connection has reported, and the question to it that is under way.
 #[derive(Default)]
 pub(super) struct LevelCheck(Mutex<State>);
 
