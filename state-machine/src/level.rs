@@ -38,11 +38,13 @@ impl FormatLevel {
     /// The level of release 0.10.0. It adds the agreed clock, schedules, large records, sponsors, logins, and pages of
     /// retries.
     pub const V0_10: Self = Self(15);
+    /// The level of release 0.11.0.
+    pub const V0_11: Self = Self(16);
 
     /// The lowest at which a group serves calls. A group below it only applies its entries and raises its level.
     pub const FLOOR: Self = Self::V0_10;
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::V0_10;
+    pub const HIGHEST: Self = Self::V0_11;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -53,6 +55,7 @@ impl FormatLevel {
             Self::V0_8 => Some("0.8.0"),
             Self::V0_9 => Some("0.9.0"),
             Self::V0_10 => Some("0.10.0"),
+            Self::V0_11 => Some("0.11.0"),
             _ => None,
         }
     }
@@ -388,7 +391,7 @@ mod tests {
     fn every_level_names_the_version_that_brought_it() {
         let numbers = 0..=FormatLevel::HIGHEST.0 + 1;
         let named: Vec<_> = numbers.filter(|n| FormatLevel(*n).version().is_some()).collect();
-        assert_eq!(named, [1, 7, 13, 14, 15]);
+        assert_eq!(named, [1, 7, 13, 14, 15, 16]);
         // Otherwise a message would ask people to install a version that they already run.
         let numbers = |version: &str| -> Vec<u32> {
             version.split('.').map(|n| n.parse().expect("a number")).collect()
