@@ -8,7 +8,7 @@ import (
 )
 
 // The format level that has everything that this client uses. A node below it would silently ignore some fields.
-const requiredLevel = 15
+const requiredLevel = 16
 
 // Asks a node for its format level before the first call on a connection. Only a success is remembered, because a
 // node's level rises while the connection lasts.

@@ -87,7 +87,7 @@ pub const BUILD_VERSION: &str = match BUILD_PROFILE.as_bytes() {
 };
 
 /// The lowest `WhoAmIResponse.format_level` that the SDKs work with.
-pub const REQUIRED_LEVEL: u32 = 15;
+pub const REQUIRED_LEVEL: u32 = 16;
 
 /// The header in which a principal with the action `delegate` names the principal that it acts for.
 pub const ACTING_FOR: &str = "quorate-acting-for";

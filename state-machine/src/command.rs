@@ -272,6 +272,16 @@ impl Command {
         length.0
     }
 
+    /// The format level that introduced the command's kind. It encodes the command, so it is slow.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        let mut content = Vec::new();
+        self.encode(&mut content);
+        let kind = inner(&content)[0];
+        let known = KINDS.iter().copied().flatten().find(|(known, _)| *known == kind);
+        known.expect("invariant: every command lists its kinds").1
+    }
+
     /// [`Self::encoded_len`], with the plain size for each packed batch.
     #[must_use]
     pub fn plain_len(&self) -> usize {

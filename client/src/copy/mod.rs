@@ -38,7 +38,7 @@ use crate::{
 pub const MAX_REQUEST_BYTES: usize = quorate_packing::MAX_LARGE_BATCH_BYTES + 256 * 1024;
 
 /// The highest format level whose fields this release passes on in a copy.
-pub const FORMAT_LEVEL: u32 = 15;
+pub const FORMAT_LEVEL: u32 = 16;
 
 /// The name under which a group's leader is remembered. No log has it.
 fn route_to(group: u32) -> String {

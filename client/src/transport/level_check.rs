@@ -108,8 +108,8 @@ impl LevelCheck {
             Some(found) if found < needed => Err(Error::of(
                 ErrorKind::Unsupported,
                 format!(
-                    "the node does not report format level {REQUIRED_LEVEL}, which this client \
-                     needs; finish the cluster's upgrade first"
+                    "the node runs an earlier release than this client, or has not reached format \
+                     level {REQUIRED_LEVEL}; finish the cluster's upgrade first"
                 ),
             )),
             _ => Ok(()),

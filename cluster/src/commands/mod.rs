@@ -193,6 +193,8 @@ fn is_step_of_upgrade(command: &Command) -> bool {
         Command::Status(_)
             | Command::Upgrade(_)
             | Command::Member(MemberArgs { command: MemberCommand::Drain(_) })
+            // A member that is lost keeps the upgrade from finishing.
+            | Command::Member(MemberArgs { command: MemberCommand::Remove(_) })
     )
 }
 

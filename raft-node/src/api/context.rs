@@ -344,6 +344,7 @@ impl Context {
             return Err(ApiError::shutting_down());
         }
         let replica = self.replicas.get(group)?;
+        super::levels::check_command(replica.group(), &command)?;
         // Waiting commands would use up the admission that all groups share.
         if replica.group().state().damage.blocks_apply.load(Ordering::Acquire) {
             let why = format!(

@@ -1,5 +1,5 @@
-//! Format levels at the edge: the check that keeps calls from a group below the floor, what holds a
-//! group back, and raising a level by hand.
+//! Format levels at the edge: the checks that keep calls from a group below the cluster's level, and new
+//! commands from an older one; what holds a group back; and raising a level by hand.
 
 use std::{sync::Arc, time::Duration};
 
@@ -7,7 +7,7 @@ use quorate_proto::{
     admin::v1::{HeldBackBy, RaiseLevelRequest, RaiseLevelResponse},
     v1::{Effect, ErrorKind},
 };
-use quorate_state_machine::types::GroupId;
+use quorate_state_machine::{command::Command, level::FormatLevel, types::GroupId};
 
 use super::{
     access::Caller,
@@ -16,20 +16,36 @@ use super::{
     errors::{self, ApiError},
 };
 use crate::{
-    raft::group::Role,
+    raft::group::{Group, Role},
     replicas::Replica,
     runtime,
     write::levels::{GroupLevel, HeldBack, NotRaised, list},
 };
 
-/// How long a call waits for its group to reach the floor. That covers the first election.
+/// How long a call waits for its group to reach the cluster's level. That covers the first election.
 const RISES_WITHIN: Duration = Duration::from_secs(3);
+const CHECK_EVERY: Duration = Duration::from_millis(10);
 
 impl Context {
+    /// Whether the group is below the level that this node reports to callers, who rely on its rules.
+    pub(crate) fn lacks_level(&self, group: &Group) -> bool {
+        let level = group.state().level();
+        level < FormatLevel::HIGHEST && level < self.levels.of_cluster()
+    }
+
+    /// The level that this node reports to callers.
+    pub(super) async fn served_level(&self) -> FormatLevel {
+        match self.salvaged.get() {
+            // It only reads, and its copy can't rise.
+            Some(_) => FormatLevel::HIGHEST,
+            None => self.levels.of_cluster_once_risen().await,
+        }
+    }
+
     /// The replica that serves a call. Every read and every write finds it here.
     ///
     /// # Errors
-    /// There is none, or it is still below the floor after a short wait.
+    /// There is none, or its level is still too low after a short wait.
     pub(super) async fn serving(
         &self,
         id: GroupId,
@@ -37,9 +53,9 @@ impl Context {
     ) -> Result<Arc<Replica>, ApiError> {
         let replica = self.replicas.get(id)?;
         // A salvaged state was raised, or stands in for a group that its node lacks.
-        if replica.group().state().is_below_floor() && self.salvaged.get().is_none() {
+        if self.lacks_level(replica.group()) && self.salvaged.get().is_none() {
             // Boxed, so that the futures of ordinary calls don't grow.
-            Box::pin(self.await_floor(&replica, deadline)).await?;
+            Box::pin(self.await_level(&replica, deadline)).await?;
         }
         Ok(replica)
     }
@@ -51,7 +67,7 @@ impl Context {
         deadline: Deadline,
     ) -> Result<(), ApiError> {
         let replica = self.replicas.get(id)?;
-        if !replica.group().state().is_below_floor() {
+        if !self.lacks_level(replica.group()) {
             return Ok(());
         }
         match replica.group().leader() {
@@ -63,9 +79,13 @@ impl Context {
     }
 
     /// Half of the time is left for another replica.
-    async fn await_floor(&self, replica: &Replica, deadline: Deadline) -> Result<(), ApiError> {
+    async fn await_level(&self, replica: &Replica, deadline: Deadline) -> Result<(), ApiError> {
         let group = replica.group();
-        let reached = replica.while_present(group.state().reaches_floor());
+        let reached = replica.while_present(async {
+            while self.lacks_level(group) {
+                runtime::sleep(CHECK_EVERY).await;
+            }
+        });
         let limit = RISES_WITHIN.min(deadline.left() / 2);
         if let Ok(reached) = runtime::timeout(limit, reached).await {
             return Ok(reached?);
@@ -80,6 +100,21 @@ impl Context {
         error.0.leader = group.leader().filter(|it| it.id != self.node_id).map(errors::hint);
         Err(error)
     }
+}
+
+/// Refuses a command that the group's level doesn't allow. A member of the previous release would
+/// stop at its entry.
+pub(super) fn check_command(group: &Group, command: &Command) -> Result<(), ApiError> {
+    let level = group.state().level();
+    if level == FormatLevel::HIGHEST || command.level() <= level {
+        return Ok(());
+    }
+    let why = format!(
+        "this call needs format level {}, but group {} has {level}; finish the cluster's upgrade first",
+        command.level(),
+        group.id
+    );
+    Err(ApiError::of(ErrorKind::Unavailable, why))
 }
 
 fn held_back(id: GroupId, standing: &GroupLevel) -> ApiError {

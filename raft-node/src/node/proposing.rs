@@ -57,7 +57,11 @@ impl<L: RaftLog + LogSize> Groups<L> {
         };
         let principals = access::copy_to(context.clone(), group.clone(), proposer.clone());
         replica.own([
-            runtime::spawn(floor::reach(group.clone(), replica.stamps.clone())),
+            runtime::spawn(floor::reach(
+                group.clone(),
+                replica.stamps.clone(),
+                context.levels.clone(),
+            )),
             runtime::spawn(from_floor_on(group.clone(), splits.run())),
             runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
             edge.spawn(grace.watch(group.clone(), replica.contact.clone())),

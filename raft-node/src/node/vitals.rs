@@ -170,7 +170,7 @@ impl Health for NodeVitals {
                 let vitals = replica.group().vitals();
                 let contact = replica.contact.age();
                 readiness::check(&vitals, self.context.node_id, contact, self.max_contact_age)?;
-                match replica.group().state().is_below_floor() {
+                match self.context.lacks_level(replica.group()) {
                     true => Err("has not raised its format level yet".to_owned()),
                     false => Ok(()),
                 }

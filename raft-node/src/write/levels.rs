@@ -1,16 +1,17 @@
 //! Raises the format levels of groups above the floor (`quorate_state_machine::level`).
 //!
-//! The leader raises a group's level as soon as every member, learners included, accepts a higher
-//! one. A member whose build does not support the new level would have to stop. So the leader asks
-//! all members immediately before, and a member that does not answer counts as one that does not
-//! support it.
+//! Every node is a member of group 0, so that group decides. Its leader raises it as soon as every
+//! member, learners included, accepts a higher level. A member whose build does not support the new
+//! level would have to stop. So the leader asks all members immediately before, and a member that
+//! does not answer counts as one that does not support it. The other groups follow group 0 without
+//! asking, because peers that don't support its level are refused (`peer::builds`).
 
-use std::{collections::BTreeSet, fmt, sync::Arc, time::Duration};
+use std::{fmt, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
     command::{Command, RaiseLevel},
     level::FormatLevel,
-    types::LogIndex,
+    types::{GroupId, LogIndex},
 };
 
 use super::{
@@ -95,63 +96,81 @@ impl Levels {
         Self { peers, first }
     }
 
-    /// The groups whose members decide about the level of this one.
-    ///
-    /// With placement, any node may get a replica. Without it, a node that is being added or removed
-    /// may be in group 0 only. Its peers would refuse it there too if this group rose above its
-    /// release, and group 0 may need its vote.
-    fn deciding(&self, group: &Group) -> Vec<Group> {
-        let first = self.first.state();
-        if first.placement().is_some() {
-            vec![self.first.clone()]
-        } else if first.level() < FormatLevel::HIGHEST {
-            vec![self.first.clone(), group.clone()]
-        } else {
-            vec![group.clone()]
+    /// The level that every group must have before it serves a call on this node.
+    #[must_use]
+    pub fn of_cluster(&self) -> FormatLevel {
+        match self.first.state().level() {
+            // The cluster or this node is new, and the calls wait until its level is known.
+            FormatLevel::FIRST => self.peers.mine().accepted,
+            level => level.max(FormatLevel::FLOOR),
         }
+    }
+
+    /// [`Self::of_cluster`], after a short wait if the level is about to rise. An SDK that is told
+    /// the earlier level fails its call.
+    pub async fn of_cluster_once_risen(&self) -> FormatLevel {
+        let risen = async {
+            while self.of(&self.first).accepted > self.of_cluster() {
+                runtime::sleep(CHECK_EVERY).await;
+            }
+        };
+        let _still_lower = runtime::timeout(2 * ASK_AGAIN, risen).await;
+        self.of_cluster()
+    }
+
+    /// The level to which the leader raises a group that is below the floor.
+    ///
+    /// A new cluster has no earlier release to return to, so a founder that is down doesn't hold it back.
+    pub async fn first_raise(&self, group: &Group, is_new: bool) -> FormatLevel {
+        if group.id != GroupId(0) || !is_new {
+            return self.certain(group);
+        }
+        self.peers.ask(std::slice::from_ref(&self.first)).await;
+        let answered = self.members().into_iter().filter(|member| member.build.is_some());
+        let level = group.state().level();
+        group_level(level, FormatLevel::FLOOR, FormatLevel::HIGHEST, answered.collect()).accepted
+    }
+
+    /// The level from which no member can keep this group.
+    fn certain(&self, group: &Group) -> FormatLevel {
+        group.state().level().max(self.first.state().level()).max(FormatLevel::FLOOR)
+    }
+
+    /// All nodes, with their builds as far as this node knows them.
+    fn members(&self) -> Vec<HeldBack> {
+        let me = self.first.node_id();
+        let build_of =
+            |node| if node == me { Some(self.peers.mine()) } else { self.peers.build(node) };
+        let nodes = self.first.members().nodes.into_keys();
+        nodes.map(|node| HeldBack { node, build: build_of(node) }).collect()
     }
 
     /// The group's level and what holds it back, as far as this node knows.
     #[must_use]
     pub fn of(&self, group: &Group) -> GroupLevel {
-        let me = group.node_id();
-        let deciding = self.deciding(group);
-        let members: BTreeSet<NodeId> =
-            deciding.iter().flat_map(|group| group.members().nodes.into_keys()).collect();
-        let builds: Vec<_> = members
-            .into_iter()
-            .map(|node| {
-                let build =
-                    if node == me { Some(self.peers.mine()) } else { self.peers.build(node) };
-                HeldBack { node, build }
-            })
-            .collect();
-        group_level(group.state().level(), FormatLevel::HIGHEST, builds)
+        group_level(
+            group.state().level(),
+            self.certain(group),
+            FormatLevel::HIGHEST,
+            self.members(),
+        )
     }
 
     /// On the leader: the levels that the group may be raised to now. `None`: not now.
-    async fn goal(&self, group: &Group, by_hand: bool) -> Option<GroupLevel> {
-        let deciding = self.deciding(group);
-        let before = settled_lists(&deciding);
-        self.peers.ask(&deciding).await;
+    async fn goal(&self, group: &Group) -> Option<GroupLevel> {
+        let before = settled_list(&self.first);
+        self.peers.ask(std::slice::from_ref(&self.first)).await;
         // A member that was not asked may have joined meanwhile.
-        let same = before.is_some() && before == settled_lists(&deciding);
-        if !same || group.role() != Role::Leader {
-            return None;
-        }
-        let mut standing = self.of(group);
-        if by_hand {
-            standing.accepted = standing.possible;
-        }
-        Some(standing)
+        let same = before.is_some() && before == settled_list(&self.first);
+        (same && group.role() == Role::Leader).then(|| self.of(group))
     }
 
     /// The command that raises the group to the highest level that all members support, regardless
     /// of `upgrade.hold`.
     pub async fn raise(&self, group: &Group) -> Result<RaiseLevel, NotRaised> {
-        let standing = self.goal(group, true).await.ok_or(NotRaised::NotNow)?;
-        if standing.accepted > standing.level {
-            return Ok(raise_to(standing.accepted));
+        let standing = self.goal(group).await.ok_or(NotRaised::NotNow)?;
+        if standing.possible > standing.level {
+            return Ok(raise_to(standing.possible));
         }
         Err(NotRaised::HeldBack(standing))
     }
@@ -160,49 +179,52 @@ impl Levels {
     /// its core stops.
     pub async fn run(self: Arc<Self>, group: Group, proposer: Proposer, admission: Admission) {
         let mut logged = Vec::new();
-        while group.vitals().stopped.is_none() {
-            if group.state().level() == FormatLevel::HIGHEST {
-                return;
-            }
-            if group.members().nodes.is_empty() {
-                runtime::sleep(CHECK_EVERY).await;
-                continue;
-            }
-            let Some(standing) = self.goal(&group, false).await else {
-                // Only the leader raises the level. The others ask as well, for their status.
-                let elected = async {
-                    runtime::sleep(CHECK_EVERY).await;
-                    while group.role() != Role::Leader {
-                        runtime::sleep(CHECK_EVERY).await;
-                    }
-                };
-                let _still_follows = runtime::timeout(ASK_AGAIN, elected).await;
-                continue;
+        while group.vitals().stopped.is_none() && group.state().level() < FormatLevel::HIGHEST {
+            let goal = match group.id {
+                GroupId(0) => self.await_members(&mut logged).await,
+                _ => self.certain(&group),
             };
-            if standing.accepted > standing.level {
-                let command = Command::from(raise_to(standing.accepted));
+            if goal > group.state().level() && group.role() == Role::Leader {
+                let command = Command::from(raise_to(goal));
                 if let Ok(permit) = admission.admit(command.encoded_len()) {
                     let answer = proposer.submit(command, permit).await;
-                    report(&group, standing.accepted, answer.ok());
+                    report(&group, goal, answer.ok());
                 }
-                runtime::sleep(CHECK_EVERY).await;
-                continue;
             }
-            if logged != standing.held_back_by {
-                let by = list(&standing.held_back_by);
-                let level = standing.level.0;
-                tracing::info!(group = group.id.0, level, by, "the format level is held back");
-                logged = standing.held_back_by;
-            }
-            runtime::sleep(ASK_AGAIN).await;
+            runtime::sleep(CHECK_EVERY).await;
         }
+    }
+
+    /// The level to which this node may raise group 0 now. If that is no higher, it waits before it
+    /// returns. `logged` has the members that were last logged as holding the group back.
+    async fn await_members(&self, logged: &mut Vec<HeldBack>) -> FormatLevel {
+        let Some(standing) = self.goal(&self.first).await else {
+            // Only the leader raises the level. The others ask as well, for their status.
+            let elected = async {
+                while self.first.role() != Role::Leader {
+                    runtime::sleep(CHECK_EVERY).await;
+                }
+            };
+            let _still_follows = runtime::timeout(ASK_AGAIN, elected).await;
+            return FormatLevel::FLOOR;
+        };
+        if standing.accepted > standing.level {
+            return standing.accepted;
+        }
+        if *logged != standing.held_back_by {
+            let by = list(&standing.held_back_by);
+            tracing::info!(level = standing.level.0, by, "the format level is held back");
+            *logged = standing.held_back_by;
+        }
+        runtime::sleep(ASK_AGAIN).await;
+        standing.level
     }
 }
 
-/// The entries with the members of these groups. `None` while a list is empty or changing.
-fn settled_lists(groups: &[Group]) -> Option<Vec<LogIndex>> {
-    let lists = groups.iter().map(Group::members);
-    lists.map(|list| (!list.changing && !list.nodes.is_empty()).then_some(list.log_index)).collect()
+/// The entry with the group's members. `None` while the list is empty or changing.
+fn settled_list(group: &Group) -> Option<LogIndex> {
+    let list = group.members();
+    (!list.changing && !list.nodes.is_empty()).then_some(list.log_index)
 }
 
 fn report(group: &Group, level: FormatLevel, answer: Option<Answer>) {
@@ -221,10 +243,13 @@ pub fn list(by: &[HeldBack]) -> String {
     by.iter().map(HeldBack::to_string).collect::<Vec<_>>().join(", ")
 }
 
-/// `highest` is the level that this build supports.
-fn group_level(level: FormatLevel, highest: FormatLevel, members: Vec<HeldBack>) -> GroupLevel {
-    // No member can keep a group from the floor.
-    let certain = level.max(FormatLevel::FLOOR);
+/// No member can keep the group from `certain`. `highest` is the level that this build supports.
+fn group_level(
+    level: FormatLevel,
+    certain: FormatLevel,
+    highest: FormatLevel,
+    members: Vec<HeldBack>,
+) -> GroupLevel {
     let lowest = |of: fn(&Build) -> FormatLevel| {
         let each = members.iter().map(|member| member.build.as_ref().map_or(certain, of));
         each.min().unwrap_or(certain).clamp(certain, highest)
@@ -280,7 +305,8 @@ mod tests {
         ];
         for (level, members, (possible, accepted), by) in table {
             let members = (1..).zip(members).map(|(node, levels)| member(node, *levels)).collect();
-            let standing = group_level(FormatLevel(level), highest, members);
+            let certain = FormatLevel(level).max(FormatLevel::FLOOR);
+            let standing = group_level(FormatLevel(level), certain, highest, members);
             assert_eq!(
                 (standing.possible, standing.accepted, &*list(&standing.held_back_by)),
                 (FormatLevel(possible), FormatLevel(accepted), by)

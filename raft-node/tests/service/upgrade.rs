@@ -20,12 +20,18 @@ use crate::service::{
 };
 
 const FLOOR: u32 = FormatLevel::FLOOR.0;
+const HIGHEST: u32 = FormatLevel::HIGHEST.0;
 
 /// Without comparisons, an idle group writes no entry.
 const HELD: &str = "state.compare_interval_s = 0\nupgrade.hold = true";
 
-fn is_raised(group: &GroupStatus) -> bool {
-    group.level == FLOOR && group.held_back_by.is_empty()
+fn is_at_floor(group: &GroupStatus) -> bool {
+    group.level == FLOOR
+}
+
+async fn reported_level(cluster: &Cluster, n: usize) -> u32 {
+    let me = cluster.admin(n).who_am_i(WhoAmIRequest::default()).await.expect("it answers");
+    me.into_inner().format_level
 }
 
 /// Three stopped nodes at the level of 0.9.0. Their log `a` has one record.
@@ -65,8 +71,7 @@ async fn an_old_group_refuses_calls_until_a_majority_has_raised_it_despite_a_hol
         assert_eq!((refusal.retryable, refusal.effect()), (true, Effect::None), "{refusal:?}");
     }
     assert_eq!(cluster.get(0, "/readyz").await.0, 503);
-    let me = cluster.admin(0).who_am_i(WhoAmIRequest::default()).await.expect("it answers");
-    assert_eq!(me.into_inner().format_level, FLOOR);
+    assert_eq!(reported_level(&cluster, 0).await, FLOOR);
 
     cluster.run(1);
     let leader = cluster.leader().await;
@@ -75,7 +80,7 @@ async fn an_old_group_refuses_calls_until_a_majority_has_raised_it_despite_a_hol
     for n in 0..3 {
         let whole = async || read(&mut cluster.logs(n), all("a", Level::Linearizable)).await;
         assert_eq!(until(TIMEOUT, whole).await.expect("a read").0, ["old", "new"]);
-        cluster.wait_for(n, "has reached the floor", is_raised).await;
+        cluster.wait_for(n, "has reached the floor", is_at_floor).await;
     }
 }
 
@@ -84,16 +89,45 @@ async fn a_new_cluster_serves_at_the_floor_despite_a_hold() {
     let cluster = Cluster::start(3, HELD).await;
     let leader = cluster.leader().await;
     create(&mut cluster.logs(leader), "a").await;
-    assert!(is_raised(&cluster.status(leader).await.expect("it answers")));
+    assert_eq!(reported_level(&cluster, leader).await, FLOOR);
     let by_hand = cluster.admin(leader).raise_level(RaiseLevelRequest { group: 0 }).await;
-    assert_eq!(by_hand.expect("nothing holds it back").into_inner().level, FormatLevel::HIGHEST.0);
+    assert_eq!(by_hand.expect("nothing holds it back").into_inner().level, HIGHEST);
+    assert_eq!(reported_level(&cluster, leader).await, HIGHEST);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_cluster_has_the_highest_level_although_a_founder_is_down() {
+    let cluster = Cluster::begin(3, &[0, 1]);
+    cluster.wait_for(0, "answers", |_| true).await;
+    assert_eq!(reported_level(&cluster, 0).await, HIGHEST);
+    for n in 0..2 {
+        cluster.wait_for(n, "has its level", |group| group.level == HIGHEST).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_upgrade_finishes_only_when_every_member_has_answered() {
+    let mut cluster = old_cluster().await;
+    (0..3).for_each(|n| cluster.write_config(n, ""));
+    cluster.run(0);
+    cluster.run(1);
+    let leader = cluster.leader().await;
+    append(&mut cluster.logs(leader), "a", &["new"]).await;
+    let waits = |group: &GroupStatus| is_at_floor(group) && group.held_back_by.len() == 1;
+    cluster.wait_for(leader, "waits for the third node", waits).await;
+    assert_eq!(reported_level(&cluster, leader).await, FLOOR);
+
+    cluster.run(2);
+    for n in 0..3 {
+        cluster.wait_for(n, "has its level", |group| group.level == HIGHEST).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn data_of_a_later_release_is_not_reported_as_damage() {
     let mut cluster = Cluster::begin(3, &[0, 1, 2]);
     for n in 0..3 {
-        cluster.wait_for(n, "has reached the floor", is_raised).await;
+        cluster.wait_for(n, "has its level", |group| group.level == HIGHEST).await;
     }
     cluster.stop(2).await;
     rewrite_group(&cluster, 2, |_| {

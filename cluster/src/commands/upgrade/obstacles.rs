@@ -8,14 +8,13 @@ use std::{
 };
 
 use quorate_proto::{
-    REQUIRED_LEVEL,
     groups::name_groups,
     stopping::{Problem, Voter},
 };
 
 use super::{
     page::{Node, Overview, Role},
-    releases::{self, STOP_AND_START},
+    releases::{self, PREVIOUS_LEVEL, STOP_AND_START},
 };
 
 /// A replica whose state is at most this old has caught up, as for `/readyz`.
@@ -141,7 +140,7 @@ impl fmt::Display for Obstacle {
                 write!(f, "{node} runs {version}, which is too old for a rolling upgrade")
             }
             Self::LowLevel(groups) => {
-                write!(f, "the format level of {} is below {REQUIRED_LEVEL}", name_groups(groups))
+                write!(f, "the format level of {} is below {PREVIOUS_LEVEL}", name_groups(groups))
             }
             Self::StillMember(node) => {
                 write!(f, "{node} would be stopped permanently, but is still a member")

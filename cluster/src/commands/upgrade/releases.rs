@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use quorate_client::StatusResponse;
 use quorate_kit::{exit::Failure, options::Global, sdk};
-use quorate_proto::REQUIRED_LEVEL;
 
 use super::{
     obstacles::Obstacle,
@@ -14,6 +13,9 @@ use crate::commands::nodes;
 
 /// The major and minor version of the only other release that can be in one cluster with this one.
 const PREVIOUS: (u32, u32) = (0, 10);
+
+/// That release's highest format level, from which a rolling upgrade starts.
+pub const PREVIOUS_LEVEL: u32 = 15;
 
 /// How to upgrade from a release before that.
 pub const STOP_AND_START: &str = "Stop all nodes, and start them with the new release";
@@ -59,7 +61,7 @@ pub async fn statuses(
 /// The groups that have a replica below the level that this release needs.
 pub fn unfinished(statuses: &[StatusResponse]) -> Option<Obstacle> {
     let replicas = statuses.iter().flat_map(|status| &status.groups);
-    let low = replicas.filter(|replica| replica.level < REQUIRED_LEVEL);
+    let low = replicas.filter(|replica| replica.level < PREVIOUS_LEVEL);
     let groups: BTreeSet<u32> = low.map(|replica| replica.group).collect();
     (!groups.is_empty()).then(|| Obstacle::LowLevel(groups.into_iter().collect()))
 }

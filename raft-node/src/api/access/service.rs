@@ -3,10 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_proto::{admin::v1 as wire, v1::ErrorKind};
-use quorate_state_machine::{
-    access::{Action, Grant, Logs, Principal, PrincipalName, Rule, Token},
-    level::FormatLevel,
-};
+use quorate_state_machine::access::{Action, Grant, Logs, Principal, PrincipalName, Rule, Token};
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError},
@@ -192,6 +189,7 @@ impl Admin {
         caller: &Caller,
         deadline: Deadline,
     ) -> Result<wire::WhoAmIResponse, ApiError> {
+        let level = self.context.served_level().await;
         let access = &self.context.access;
         let mut table = access.table(&self.context)?;
         let unknown = |name: &PrincipalName| {
@@ -222,8 +220,6 @@ impl Admin {
         let voters = groups.map(|group| group.voter_count()).filter(|count| *count > 0).min();
         let jwt = caller.jwt.as_ref();
         let links = crate::api::sites::roles(&self.context, principal)?;
-        // No call is served below the floor.
-        let level = self.context.replicas.first().group().state().level();
         Ok(wire::WhoAmIResponse {
             expires_in_ms: jwt.map(|jwt| jwt.expires_in_ms(access.wall_ms())),
             login: jwt.map(|jwt| jwt.login().clone()),
@@ -237,7 +233,7 @@ impl Admin {
             name: name.map(ToString::to_string).unwrap_or_default(),
             administrator,
             cluster_id: self.context.cluster.to_vec().into(),
-            format_level: level.max(FormatLevel::FLOOR).0,
+            format_level: level.0,
         })
     }
 
