@@ -3,7 +3,7 @@
 use quorate_client::{Admin, Client, ErrorKind, GroupStatus};
 use quorate_kit::exit::Failure;
 use quorate_local::config::Node;
-use quorate_proto::{reserved::BROKERS_LOG, v1::Role};
+use quorate_proto::reserved::BROKERS_LOG;
 use uuid::Uuid;
 
 /// Makes one attempt to get the cluster ready for its gateway. The error says what is missing.
@@ -34,10 +34,6 @@ async fn check_node(admin: &Admin, cluster_id: Uuid, nodes: &[Node]) -> Result<(
     }
     for group in &status.groups {
         if group.level < status.supported_level {
-            // Tables and topics need the highest level. The leader would take up to a second to raise it.
-            if group.role() == Role::Leader {
-                admin.raise_level(group.group).await?;
-            }
             return Err(Failure::refused(format!("its format level is only {}", group.level)));
         }
         if group.leader.is_none() {
