@@ -21,20 +21,43 @@ const RSA_KEY: &str = include_str!("rsa-test-key.txt");
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Algorithm {
     Rs256,
+    Rs384,
+    Rs512,
     Ps256,
+    Ps384,
+    Ps512,
     Es256,
+    Es384,
     EdDsa,
     Hs256,
     None,
 }
 
 impl Algorithm {
+    /// Those with a public key.
+    pub const ASYMMETRIC: [Self; 9] = [
+        Self::Rs256,
+        Self::Rs384,
+        Self::Rs512,
+        Self::Ps256,
+        Self::Ps384,
+        Self::Ps512,
+        Self::Es256,
+        Self::Es384,
+        Self::EdDsa,
+    ];
+
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
             Self::Rs256 => "RS256",
+            Self::Rs384 => "RS384",
+            Self::Rs512 => "RS512",
             Self::Ps256 => "PS256",
+            Self::Ps384 => "PS384",
+            Self::Ps512 => "PS512",
             Self::Es256 => "ES256",
+            Self::Es384 => "ES384",
             Self::EdDsa => "EdDSA",
             Self::Hs256 => "HS256",
             Self::None => "none",
@@ -72,12 +95,20 @@ impl Key {
     #[must_use]
     pub fn new(algorithm: Algorithm) -> Self {
         let secret = match algorithm {
-            Algorithm::Rs256 | Algorithm::Ps256 => {
+            Algorithm::Rs256
+            | Algorithm::Rs384
+            | Algorithm::Rs512
+            | Algorithm::Ps256
+            | Algorithm::Ps384
+            | Algorithm::Ps512 => {
                 let der = STANDARD.decode(RSA_KEY.replace('\n', "")).expect("Base64");
                 Secret::Rsa(RsaKeyPair::from_pkcs8(&der).expect("an RSA key"))
             }
-            Algorithm::Es256 => {
-                let curve = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
+            Algorithm::Es256 | Algorithm::Es384 => {
+                let curve = match algorithm {
+                    Algorithm::Es256 => &signature::ECDSA_P256_SHA256_FIXED_SIGNING,
+                    _ => &signature::ECDSA_P384_SHA384_FIXED_SIGNING,
+                };
                 let source = SystemRandom::new();
                 let der = EcdsaKeyPair::generate_pkcs8(curve, &source).expect("a new key");
                 let pair = EcdsaKeyPair::from_pkcs8(curve, der.as_ref(), &source);
@@ -103,8 +134,10 @@ impl Key {
             }
             Secret::Ecdsa(pair) => {
                 // The first byte says that both coordinates follow.
-                let (x, y) = pair.public_key().as_ref()[1..].split_at(32);
-                json!({ "kty": "EC", "crv": "P-256", "x": encode(x), "y": encode(y) })
+                let point = &pair.public_key().as_ref()[1..];
+                let (x, y) = point.split_at(point.len() / 2);
+                let curve = format!("P-{}", 8 * x.len());
+                json!({ "kty": "EC", "crv": curve, "x": encode(x), "y": encode(y) })
             }
             Secret::Ed25519(pair) => {
                 json!({ "kty": "OKP", "crv": "Ed25519", "x": encode(pair.public_key()) })
@@ -138,6 +171,10 @@ impl Key {
             Secret::Rsa(pair) => {
                 let padding: &'static dyn signature::RsaEncoding = match self.algorithm {
                     Algorithm::Ps256 => &signature::RSA_PSS_SHA256,
+                    Algorithm::Ps384 => &signature::RSA_PSS_SHA384,
+                    Algorithm::Ps512 => &signature::RSA_PSS_SHA512,
+                    Algorithm::Rs384 => &signature::RSA_PKCS1_SHA384,
+                    Algorithm::Rs512 => &signature::RSA_PKCS1_SHA512,
                     _ => &signature::RSA_PKCS1_SHA256,
                 };
                 let mut out = vec![0; pair.public().modulus_len()];

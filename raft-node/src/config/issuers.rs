@@ -16,13 +16,14 @@ pub(super) const MAX_ISSUERS: usize = 16;
 /// Each one is looked up for every call.
 const MAX_CLAIMS: usize = 8;
 
-/// Leaves half of a login's label for its claim and its value.
+/// Leaves about half of a login's label for its claim and its value.
 const MAX_URL_BYTES: usize = 255;
 
 const MAX_CLOCK_SKEW_S: i64 = 300;
 
 const REQUIRED: [&str; 3] = ["name", "url", "audience"];
-const OPTIONAL: [&str; 5] = ["claims", "keys", "ca", "token_file", "clock_skew_s"];
+const OPTIONAL: [&str; 7] =
+    ["claims", "audience_claim", "instance", "keys", "ca", "token_file", "clock_skew_s"];
 
 /// An identity provider.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +35,12 @@ pub struct IssuerSettings {
     pub url: String,
     /// What their claim `aud` must contain.
     pub audience: String,
+    /// The claim that takes the place of `aud` in a token without it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub audience_claim: Option<String>,
+    /// Sets its logins apart from those of other issuers with the same `url`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub instance: Option<String>,
     /// The claims that logins are looked up for, in this order.
     #[serde(default = "subject")]
     pub claims: Vec<String>,
@@ -49,6 +56,18 @@ pub struct IssuerSettings {
     /// How far its clock may be from the cluster's, in seconds.
     #[serde(default = "a_minute")]
     pub clock_skew_s: u64,
+}
+
+impl IssuerSettings {
+    /// What its logins store as their issuer. It depends on no other entry, so adding, moving or
+    /// removing one can't hand an issuer's logins to another.
+    #[must_use]
+    pub fn login_url(&self) -> String {
+        match &self.instance {
+            Some(instance) => format!("{}#{instance}", self.url),
+            None => self.url.clone(),
+        }
+    }
 }
 
 fn subject() -> Vec<String> {
@@ -97,15 +116,16 @@ pub(super) fn check(value: &Value) -> Result<(), String> {
         let count = entries.len();
         return Err(format!("auth.issuers has {count} entries; the limit is {MAX_ISSUERS}"));
     }
+    let mut earlier = Vec::new();
     for (index, entry) in entries.iter().enumerate() {
         let number = index + 1;
-        let checked = check_entry(entry, &entries[..index]);
-        checked.map_err(|why| format!("issuer {number} of auth.issuers: {why}"))?;
+        let checked = check_entry(entry, &earlier);
+        earlier.push(checked.map_err(|why| format!("issuer {number} of auth.issuers: {why}"))?);
     }
     Ok(())
 }
 
-fn check_entry(entry: &Value, earlier: &[Value]) -> Result<(), String> {
+fn check_entry(entry: &Value, earlier: &[IssuerSettings]) -> Result<IssuerSettings, String> {
     let table = entry.as_table().ok_or("must have name, url and audience")?;
     for (key, value) in table {
         check_key(key, value, table.contains_key("keys"))?;
@@ -113,10 +133,29 @@ fn check_entry(entry: &Value, earlier: &[Value]) -> Result<(), String> {
     if let Some(key) = REQUIRED.iter().find(|key| !table.contains_key(**key)) {
         return Err(format!("{key} is missing"));
     }
-    for key in ["name", "url"] {
-        if earlier.iter().any(|other| other.get(key) == table.get(key)) {
-            return Err(format!("an earlier issuer has the same {key}"));
-        }
+    let issuer = IssuerSettings::deserialize(entry.clone()).map_err(|why| why.to_string())?;
+    earlier.iter().try_for_each(|other| check_distinct(&issuer, other))?;
+    Ok(issuer)
+}
+
+/// Checks that commands, logins and tokens can each tell two issuers apart.
+fn check_distinct(issuer: &IssuerSettings, earlier: &IssuerSettings) -> Result<(), String> {
+    let name = &earlier.name;
+    if issuer.name == *name {
+        return Err("an earlier issuer has the same name".to_owned());
+    }
+    if issuer.login_url() == earlier.login_url() {
+        return Err(format!(
+            "issuer {name} has the same url, so they would share their logins. Give the new one \
+             of the two its own instance, such as instance = \"eu\""
+        ));
+    }
+    let has_same_keys = issuer.url == earlier.url && issuer.keys == earlier.keys;
+    if has_same_keys && issuer.audience == earlier.audience {
+        return Err(format!(
+            "issuer {name} has the same url, keys and audience, so every token would fit both. \
+             Name this issuer's own keys in the key keys"
+        ));
     }
     Ok(())
 }
@@ -129,7 +168,9 @@ fn check_key(key: &str, value: &Value, has_keys: bool) -> Result<(), String> {
     };
     let check_url = || check_key_url(text).map_err(|why| format!("{key} {why}"));
     match key {
-        "name" => require(is_zone(text), "up to 32 letters, digits, '-', '_' and '.' in quotes"),
+        "name" | "instance" => {
+            require(is_zone(text), "up to 32 letters, digits, '-', '_' and '.' in quotes")
+        }
         "url" => {
             // With `keys`, it is only compared with the claim `iss`, which need not be a URL.
             if !has_keys {
@@ -139,13 +180,15 @@ fn check_key(key: &str, value: &Value, has_keys: bool) -> Result<(), String> {
             require(is_word(text) && text.len() <= MAX_URL_BYTES, &expected)
         }
         "audience" => require(!text.trim().is_empty(), "a text in quotes"),
+        "audience_claim" => require(is_claim(text), "a claim's name, such as \"client_id\""),
         "claims" => {
             let claims = value.as_array().map(Vec::as_slice).unwrap_or_default();
-            let is_claim = |claim: &Value| claim.as_str().is_some_and(is_word);
-            let is_valid = (1..=MAX_CLAIMS).contains(&claims.len()) && claims.iter().all(is_claim);
-            let expected =
-                format!("a list of 1 to {MAX_CLAIMS} names, such as [\"sub\", \"groups\"]");
-            require(is_valid, &expected)
+            let are_claims = claims.iter().all(|claim| claim.as_str().is_some_and(is_claim));
+            let expected = format!(
+                "a list of 1 to {MAX_CLAIMS} names, with dots for nested values, such as \
+                 [\"sub\", \"realm_access.roles\"]"
+            );
+            require((1..=MAX_CLAIMS).contains(&claims.len()) && are_claims, &expected)
         }
         "keys" if is_key_url(text) => check_url(),
         "keys" | "ca" | "token_file" => require(!text.trim().is_empty(), "a path in quotes"),
@@ -163,6 +206,12 @@ fn check_key(key: &str, value: &Value, has_keys: bool) -> Result<(), String> {
             ),
         }),
     }
+}
+
+/// A JSON Pointer, a JSONPath and an index into a list would select nothing in any token.
+fn is_claim(name: &str) -> bool {
+    let is_other_notation = name.starts_with('/') || name.starts_with("$.") || name.contains('[');
+    is_word(name) && !is_other_notation && !name.split('.').any(str::is_empty)
 }
 
 /// Whether the text can be a part of `ISSUER:CLAIM=VALUE`, and of a login's label.

@@ -115,10 +115,17 @@ async fn a_new_key_works_at_once_and_stored_keys_outlast_the_provider() {
     let node = (leader + 1) % 3;
     let old = issuer.token("ann", HOUR);
     who(&cluster, node, &old).await.expect("it is valid");
-    issuer.rotate(Algorithm::Rs256);
+    let secret = issuer.rotate(Algorithm::Hs256);
     issuer.withdraw_old_keys();
+    issuer.rotate(Algorithm::Rs256);
     let new = issuer.token("ann", HOUR);
     who(&cluster, node, &new).await.expect("the node fetches the key");
+    let is_logged = async || {
+        let log = cluster.log(node);
+        let has_line = log.lines().any(|it| it.contains(&secret.id) && it.contains("is ignored"));
+        has_line.then_some(()).ok_or(log)
+    };
+    until(TIMEOUT, is_logged).await.expect("the dropped key is named");
     assert!(who(&cluster, node, &old).await.is_err(), "its key is withdrawn");
 
     // Strangers get a final refusal, and can't cause many fetches. If a fetch begins just as the key is missed, the
@@ -196,6 +203,15 @@ async fn only_an_administrator_adds_a_login_and_no_other_change_drops_its_label(
     assert!(taken.message.contains("belongs to pod"), "{taken:?}");
     let without_token = Principal { logins: vec![login(&issuer, "eve")], ..principal("x", &[]) };
     refused(set("root", without_token).await, ErrorKind::Invalid);
+
+    let other_claim = Login { claim: "email".to_owned(), ..login(&issuer, "eve") };
+    let other_issuer = Login { issuer: "https://id.example".to_owned(), ..login(&issuer, "eve") };
+    for dead in [other_claim, other_issuer] {
+        let mut new = principal("x", &[("read", "prices")]);
+        new.add_login(dead, Login::NEVER_EXPIRES);
+        let refusal = refused(set("root", new).await, ErrorKind::Invalid);
+        assert!(refusal.message.contains("could never match"), "{refusal:?}");
+    }
 }
 
 #[tokio::test]

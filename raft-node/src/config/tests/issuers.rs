@@ -21,6 +21,27 @@ fn the_file_and_the_environment_give_the_same_issuers() {
 }
 
 #[test]
+fn issuers_with_one_url_need_their_own_instance_and_their_own_keys_or_audience() {
+    let load = |more: &str| {
+        let list =
+            format!("[{{ {ENTRY} }}, {{ name = 'eu', url = 'https://id.example.com', {more} }}]");
+        try_load(GOOD, &[], &[("auth.issuers", &list)])
+    };
+    let shared_logins = load("audience = 'prod', keys = 'eu.json'").unwrap_err();
+    assert!(shared_logins.contains("its own instance"), "{shared_logins}");
+    let shared_tokens = load("audience = 'prod', instance = 'eu'").unwrap_err();
+    assert!(shared_tokens.contains("every token would fit both"), "{shared_tokens}");
+    for more in [
+        "instance = 'eu', audience = 'prod', keys = 'eu.json'",
+        "instance = 'eu', audience = 'app', audience_claim = 'client_id'",
+    ] {
+        let loaded = load(more).unwrap();
+        assert_eq!(loaded.config.auth.issuers[1].login_url(), "https://id.example.com#eu");
+        assert_eq!(try_load(&loaded.render(), &[], &[]).unwrap().config, loaded.config);
+    }
+}
+
+#[test]
 fn a_wrong_issuer_is_refused_with_its_key() {
     let with = |more: &str| format!("[{{ {ENTRY}, {more} }}]");
     let at = |url: &str| format!("[{{ name = 'a', audience = 'b', url = '{url}' }}]");
@@ -36,6 +57,12 @@ fn a_wrong_issuer_is_refused_with_its_key() {
         (with("keys = 'http://id.example.com/keys'"), "keys must begin with https://"),
         (with("claims = []"), "must be a list of 1 to 8 names"),
         (with("claims = 'sub'"), "must be a list of 1 to 8 names"),
+        (with("claims = ['/realm_access/roles']"), "with dots for nested values"),
+        (with("claims = ['$.realm_access.roles']"), "with dots for nested values"),
+        (with("claims = ['groups[0]']"), "with dots for nested values"),
+        (with("claims = ['realm_access.']"), "with dots for nested values"),
+        (with("audience_claim = ''"), "must be a claim's name"),
+        (with("instance = 'a b'"), "up to 32 letters"),
         (with("claim = ['sub']"), "did you mean claims?"),
         (with("administrators = ['ann']"), "belong above [[auth.issuers]]"),
         (with("clock_skew_s = 301"), "from 0 to 300"),

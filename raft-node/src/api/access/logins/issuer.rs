@@ -1,15 +1,11 @@
-//! The keys that this node has of one issuer, and what it knows about those that it lacks.
+//! The keys that this node has of one issuer, and whether newer ones may exist.
 
-use std::{
-    collections::HashMap,
-    sync::{Arc, Weak},
-};
+use std::sync::{Arc, Weak};
 
 use parking_lot::RwLock;
-use sha2::{Digest, Sha256};
 use tokio::sync::{Notify, watch};
 
-use super::{Refusal, keys::KeySet, refusal::time};
+use super::{keys::KeySet, refusal::time};
 use crate::config::IssuerSettings;
 
 /// How long keys are used while they can't be fetched. After that, the provider may have withdrawn them long ago.
@@ -18,8 +14,32 @@ pub(super) const KEYS_USABLE_MS: u64 = 24 * 3_600_000;
 /// Keys of this age raise the alarm. One or two fetches may fail unnoticed.
 const KEYS_STALE_MS: u64 = 15 * 60_000;
 
-/// Anybody can present an unknown key id, so only this many are remembered.
-const MAX_MISSED: usize = 1024;
+/// The keys that an issuer had when a JWT was checked.
+#[derive(Debug)]
+pub(super) struct Tried {
+    /// The issuer's place in the settings.
+    pub issuer: usize,
+    keys: Weak<KeySet>,
+}
+
+impl Tried {
+    pub(super) fn new(issuer: usize, keys: Option<&Arc<KeySet>>) -> Self {
+        Self { issuer, keys: keys.map(Arc::downgrade).unwrap_or_default() }
+    }
+
+    fn is(&self, keys: Option<&Arc<KeySet>>) -> bool {
+        self.keys.ptr_eq(&Self::new(self.issuer, keys).keys)
+    }
+}
+
+/// Why an issuer may have a key for a JWT that this node can't verify.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::api::access) struct Pending {
+    /// The last fetch has failed.
+    pub has_failed: bool,
+    /// The node has not yet tried in vain to fetch that key.
+    pub may_arrive: bool,
+}
 
 #[derive(Default)]
 struct State {
@@ -31,8 +51,6 @@ struct State {
     /// How many fetches have begun, and how many have ended.
     begun: u64,
     ended: u64,
-    /// By the hash of an unknown key id, the number of fetches that had begun when it was first presented.
-    missed: HashMap<[u8; 32], u64>,
 }
 
 impl State {
@@ -59,9 +77,13 @@ impl Issuer {
         self.state.read().usable_keys(now_ms).cloned()
     }
 
-    /// Whether these are still its keys.
-    pub(super) fn has(&self, keys: &Weak<KeySet>, now_ms: u64) -> bool {
-        self.state.read().usable_keys(now_ms).is_some_and(|own| Arc::as_ptr(own) == keys.as_ptr())
+    /// Whether its keys are still those that were tried.
+    pub(super) fn has(&self, tried: &Tried, now_ms: u64) -> bool {
+        tried.is(self.state.read().usable_keys(now_ms))
+    }
+
+    pub(super) fn fetches_begun(&self) -> u64 {
+        self.state.read().begun
     }
 
     /// Changes whenever a fetch ends, or stored keys are loaded.
@@ -69,25 +91,17 @@ impl Issuer {
         self.changed.subscribe()
     }
 
-    /// Asks for a fetch, because `tried` lacks the key of a token. Clients give up after a refusal, so it is
-    /// final only if a fetch has succeeded that began after the key was first needed.
-    pub(super) fn miss(&self, key_id: Option<&str>, tried: Option<&Arc<KeySet>>) -> Refusal {
+    /// Asks for a fetch, because none of the `tried` keys verifies a JWT. `begun` fetches had begun when
+    /// the JWT was first seen. Returns `None` only if a later one has confirmed those keys.
+    pub(super) fn miss(&self, tried: &Tried, begun: u64) -> Option<Pending> {
         self.wanted.notify_one();
-        let hash: [u8; 32] = Sha256::digest(key_id.unwrap_or_default()).into();
-        let mut state = self.state.write();
-        if state.missed.len() >= MAX_MISSED && !state.missed.contains_key(&hash) {
-            state.missed.clear();
-        }
-        let begun = state.begun;
-        let missed_at = *state.missed.entry(hash).or_insert(begun);
-        let was_sought = state.ended > missed_at;
-        let are_latest = tried.zip(state.keys.as_ref()).is_some_and(|(a, b)| Arc::ptr_eq(a, b));
-        let issuer = self.settings.name.clone();
-        if was_sought && are_latest && state.failure.is_none() {
-            return Refusal::UnknownKey { issuer, key_id: key_id.map(str::to_owned) };
-        }
+        let state = self.state.read();
+        let was_sought = state.ended > begun;
         let has_failed = state.failure.is_some();
-        Refusal::KeyPending { issuer, has_failed, may_arrive: !(was_sought && has_failed) }
+        if was_sought && !has_failed && tried.is(state.keys.as_ref()) {
+            return None;
+        }
+        Some(Pending { has_failed, may_arrive: !(was_sought && has_failed) })
     }
 
     /// Uses the keys that an earlier process has stored.
@@ -130,7 +144,8 @@ impl Issuer {
         let state = self.state.read();
         let keys = state.usable_keys(now_ms);
         let Some(why) = &state.failure else {
-            let text = format!("Issuer {name} has no key for RS256, PS256, ES256 or EdDSA.");
+            let text =
+                format!("Issuer {name} has no key that can be used; the node's log says why.");
             return keys.is_some_and(|keys| keys.is_empty()).then_some(text);
         };
         if keys.is_none() {

@@ -1,7 +1,8 @@
 //! Logins: callers that present a JWT of an identity provider instead of a token of the cluster.
 //!
 //! - `verify`: checks a JWT's signature and claims; `crypto`: the signatures, with ring.
-//! - `cache`: the JWTs that were verified lately.
+//! - `claims`: the values that a claim's name selects.
+//! - `cache`: the JWTs that were presented lately.
 //! - `keys`: a provider's public keys; `issuer`: which of them this node has, and since when.
 //! - `refresh`: keeps them current, and on disk; `fetch`: gets them from the provider.
 //! - `refusal`: what a caller is told.
@@ -10,6 +11,7 @@
 //! so an expiry, a withdrawn key and a revocation all reach open streams.
 
 mod cache;
+mod claims;
 mod crypto;
 mod fetch;
 mod issuer;
@@ -22,13 +24,19 @@ mod verify;
 
 use std::{fmt, sync::Arc, time::Duration};
 
+use futures::future::select_all;
 use quorate_proto::admin::v1 as wire;
 use quorate_state_machine::{access::PrincipalName, planted};
+use serde_json::json;
 use sha2::{Digest, Sha256};
 
 pub use self::refresh::keep_keys_current;
 pub(super) use self::refusal::Refusal;
-use self::{cache::Cache, issuer::Issuer, verify::Verified};
+use self::{
+    cache::{Cache, Seen},
+    issuer::{Issuer, Tried},
+    verify::{Signature, Verified},
+};
 use super::table::{KnownLogin, Table};
 use crate::{config::IssuerSettings, runtime};
 
@@ -78,7 +86,7 @@ impl LoggedIn {
     }
 }
 
-/// A node's issuers, and the JWTs that it has verified.
+/// A node's issuers, and the JWTs that it has seen.
 pub(super) struct Logins {
     issuers: Vec<Arc<Issuer>>,
     cache: Cache,
@@ -88,8 +96,11 @@ pub(super) struct Logins {
 #[must_use]
 pub fn issuers_digest(issuers: &[IssuerSettings]) -> u64 {
     let digest = |issuer: &IssuerSettings| {
-        let IssuerSettings { name, url, audience, claims, clock_skew_s, .. } = issuer;
-        let text = serde_json::json!([name, url, audience, claims, clock_skew_s]).to_string();
+        let IssuerSettings { name, audience, claims, clock_skew_s, .. } = issuer;
+        let mut text =
+            json!([name, issuer.login_url(), audience, claims, clock_skew_s]).to_string();
+        // Without this key, a node of the previous release computes the same number.
+        text += issuer.audience_claim.as_deref().unwrap_or_default();
         let hash: [u8; 32] = Sha256::digest(text).into();
         u64::from_le_bytes(*hash.first_chunk().expect("a hash has 32 bytes"))
     };
@@ -126,12 +137,11 @@ impl Logins {
         let mut fetches: Vec<_> = self.issuers.iter().map(|issuer| issuer.fetches()).collect();
         let wait = async {
             // A fetch that was under way may not be recent enough.
-            while let Err(Refusal::KeyPending { issuer, may_arrive: true, .. }) =
-                self.check(jwt, now_ms)
+            while let Err(Refusal::KeyPending { pending, .. }) = self.check(jwt, now_ms)
+                && pending.may_arrive
             {
-                let index = self.issuers.iter().position(|it| it.settings.name == issuer);
-                let index = index.expect("a refusal names a configured issuer");
-                fetches[index].changed().await.expect("the issuer outlives this call");
+                let changes = fetches.iter_mut().map(|fetches| Box::pin(fetches.changed()));
+                select_all(changes).await.0.expect("the issuer outlives this call");
             }
         };
         // After a timeout, the caller is told to try again.
@@ -144,16 +154,25 @@ impl Logins {
     }
 
     fn check(&self, jwt: &Jwt, now_ms: u64) -> Result<Arc<Verified>, Refusal> {
-        let is_current =
-            |known: &Arc<Verified>| self.issuers[known.issuer].has(&known.keys, now_ms);
-        let verified = match self.cache.get(&jwt.hash).filter(is_current) {
-            Some(known) if planted::is("login_expiry_ignored") => return Ok(known),
-            Some(known) => known,
-            None => {
-                let verified = Arc::new(verify::verify(&self.issuers, &jwt.text, now_ms)?);
-                self.cache.insert(jwt.hash, verified.clone());
-                verified
+        let is_current = |tried: &Tried| self.issuers[tried.issuer].has(tried, now_ms);
+        let verified = match self.cache.get(&jwt.hash) {
+            Some(Seen::Verified(known)) if known.tried.iter().all(is_current) => {
+                if planted::is("login_expiry_ignored") {
+                    return Ok(known);
+                }
+                known
             }
+            seen => match verify::verify(&self.issuers, &jwt.text, now_ms)? {
+                Signature::Verified(verified) => {
+                    let verified = Arc::new(verified);
+                    self.cache.insert(jwt.hash, Seen::Verified(verified.clone()));
+                    verified
+                }
+                Signature::Unverified { key_id, tried } => {
+                    let begun = self.fetches_before(jwt, seen);
+                    return Err(self.miss(key_id, &tried, &begun));
+                }
+            },
         };
         let skew_s = self.issuers[verified.issuer].settings.clock_skew_s;
         if verified.expires_ms.saturating_add(skew_s * 1000) <= now_ms {
@@ -165,6 +184,30 @@ impl Logins {
         Ok(verified)
     }
 
+    /// For each issuer, how many fetches had begun when the JWT was first left unverified.
+    fn fetches_before(&self, jwt: &Jwt, seen: Option<Seen>) -> Arc<[u64]> {
+        if let Some(Seen::Unverified(begun)) = seen {
+            return begun;
+        }
+        let begun: Arc<[u64]> = self.issuers.iter().map(|it| it.fetches_begun()).collect();
+        self.cache.insert(jwt.hash, Seen::Unverified(begun.clone()));
+        begun
+    }
+
+    /// Clients give up after a refusal. So it is final only when each issuer that could have signed
+    /// the JWT has confirmed its keys, in a fetch that began after the JWT was first seen.
+    fn miss(&self, key_id: Option<String>, tried: &[Tried], begun: &[u64]) -> Refusal {
+        let name = |tried: &Tried| self.issuers[tried.issuer].settings.name.clone();
+        let ask = |tried: &Tried| {
+            let pending = self.issuers[tried.issuer].miss(tried, begun[tried.issuer])?;
+            Some((name(tried), pending))
+        };
+        match tried.iter().filter_map(ask).max_by_key(|(_, pending)| pending.may_arrive) {
+            Some((issuer, pending)) => Refusal::KeyPending { issuer, pending },
+            None => Refusal::Signature { issuers: tried.iter().map(name).collect(), key_id },
+        }
+    }
+
     /// The first claim with a match decides.
     fn find_login(
         &self,
@@ -173,8 +216,8 @@ impl Logins {
         now_ms: u64,
     ) -> Result<Arc<KnownLogin>, Refusal> {
         let settings = &self.issuers[jwt.issuer].settings;
-        for (claim, hashes) in settings.claims.iter().zip(&jwt.logins) {
-            let known = hashes.iter().filter_map(|hash| table.logins.get(hash));
+        for candidates in &jwt.logins {
+            let known = candidates.hashes.iter().filter_map(|hash| table.logins.get(hash));
             let matches = known.filter(|login| now_ms < login.expires_ms);
             let Some(first) = matches.clone().next() else { continue };
             if matches.clone().all(|other| other.principal == first.principal) {
@@ -183,12 +226,16 @@ impl Logins {
             let mut principals: Vec<_> = matches.map(|it| it.principal.clone()).collect();
             principals.sort();
             principals.dedup();
-            return Err(Refusal::Ambiguous { claim: claim.clone(), principals });
+            let claim = settings.claims[candidates.claim].clone();
+            return Err(Refusal::Ambiguous { claim, principals });
         }
-        Err(Refusal::NoLogin {
-            issuer: settings.name.clone(),
-            claims: settings.claims.clone(),
-            subject: jwt.subject.clone(),
+        let issuer = settings.name.clone();
+        let mut claims: Vec<_> =
+            jwt.logins.iter().map(|it| settings.claims[it.claim].clone()).collect();
+        claims.dedup();
+        Err(match claims.is_empty() {
+            true => Refusal::NoValue { issuer, claims: settings.claims.clone() },
+            false => Refusal::NoLogin { issuer, claims, subject: jwt.subject.clone() },
         })
     }
 }

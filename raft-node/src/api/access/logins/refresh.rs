@@ -18,7 +18,7 @@ use crate::{api::context::Context, config::IssuerSettings, durable, runtime};
 /// A key that the provider has withdrawn is accepted for up to this long.
 const REFRESH_EVERY: Duration = Duration::from_secs(300);
 
-/// The time between fetches that have failed, or that unknown keys have caused. Anybody can cause those.
+/// The time between fetches that have failed, or that unverified JWTs have caused. Anybody can cause those.
 const PAUSE: Duration = Duration::from_secs(10);
 
 /// The file with an issuer's keys.
@@ -51,9 +51,16 @@ async fn refresh(context: Arc<Context>, issuer: Arc<Issuer>, file: PathBuf) {
         Err(error) => tracing::warn!(file = %file.display(), %error, "stored keys are ignored"),
     }
     let mut next_on_demand = runtime::now();
+    let mut reported: Vec<String> = Vec::new();
     loop {
         issuer.begin_fetch();
         let fetched = fetch::keys(&issuer.settings).await;
+        if let Ok(keys) = &fetched {
+            for sentence in keys.dropped.iter().filter(|it| !reported.contains(*it)) {
+                tracing::warn!(issuer = %name, "{sentence}");
+            }
+            reported.clone_from(&keys.dropped);
+        }
         let now_ms = context.access.wall_ms();
         let document = fetched.as_ref().map(|keys| keys.document.clone()).map_err(String::clone);
         let is_as_before = issuer.end_fetch(fetched, now_ms);

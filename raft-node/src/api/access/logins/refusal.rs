@@ -3,7 +3,7 @@
 use quorate_proto::v1::{ErrorKind, ErrorReason};
 use quorate_state_machine::access::PrincipalName;
 
-use super::verify::MAX_JWT_BYTES;
+use super::{issuer::Pending, verify::MAX_JWT_BYTES};
 use crate::api::errors::ApiError;
 
 /// The most characters that a message quotes from one field of a token.
@@ -26,21 +26,22 @@ pub(in crate::api::access) enum Refusal {
     Issuer {
         url: String,
     },
-    /// The node can't tell yet. `may_arrive`: it has not tried in vain to fetch this key.
+    /// No key verifies it, but the node's keys may be outdated.
     KeyPending {
         issuer: String,
-        has_failed: bool,
-        may_arrive: bool,
-    },
-    UnknownKey {
-        issuer: String,
-        key_id: Option<String>,
+        pending: Pending,
     },
     Signature {
-        issuer: String,
+        issuers: Vec<String>,
+        key_id: Option<String>,
+    },
+    /// The keys of several issuers verify it.
+    SharedKey {
+        issuers: Vec<String>,
     },
     Audience {
-        given: String,
+        claim: String,
+        given: Vec<String>,
         required: String,
     },
     Expired {
@@ -53,6 +54,12 @@ pub(in crate::api::access) enum Refusal {
         now_ms: u64,
         skew_s: u64,
     },
+    /// It has a value for none of these claims.
+    NoValue {
+        issuer: String,
+        claims: Vec<String>,
+    },
+    /// No login matches its values for these claims.
     NoLogin {
         issuer: String,
         claims: Vec<String>,
@@ -92,7 +99,8 @@ impl Refusal {
                     .into()
             }
             Self::Algorithm { name } => format!(
-                "the JWT has the algorithm {}; only RS256, PS256, ES256 and EdDSA are accepted",
+                "the JWT has the algorithm {}, which is no supported signature with a public key; \
+                 let its issuer sign with another one, such as RS256",
                 quoted(name)
             ),
             Self::Claim(name) => {
@@ -102,7 +110,7 @@ impl Refusal {
                 "the JWT's issuer {} is not the url of any entry in this node's auth.issuers",
                 quoted(url)
             ),
-            Self::KeyPending { issuer, has_failed: true, .. } => format!(
+            Self::KeyPending { issuer, pending } if pending.has_failed => format!(
                 "this node lacks the JWT's key, and can't fetch the keys of issuer {issuer}; its \
                  log has the cause. Try again, or ask another node"
             ),
@@ -110,16 +118,29 @@ impl Refusal {
                 "this node lacks the JWT's key, and has yet to fetch the keys of issuer {issuer}. \
                  Try again"
             ),
-            Self::UnknownKey { issuer, key_id: Some(id) } => format!(
-                "the JWT's key {} is not among the signing keys of issuer {issuer}; get a new token",
-                quoted(id)
+            Self::Signature { issuers, key_id } => format!(
+                "the JWT's signature matches no key of issuer {}{}; get a new token. The node's \
+                 log names any key that it can't use",
+                issuers.join(" or "),
+                key_id
+                    .as_ref()
+                    .map(|id| format!(" with the id {}", quoted(id)))
+                    .unwrap_or_default()
             ),
-            Self::UnknownKey { issuer, key_id: None } | Self::Signature { issuer } => {
-                format!("the JWT's signature matches no key of issuer {issuer}")
-            }
-            Self::Audience { given, required } => format!(
-                "the JWT's audience is {}, but this cluster requires {required:?}",
-                quoted(&given.replace('"', ""))
+            Self::SharedKey { issuers } => format!(
+                "the JWT's key belongs to the issuers {}, so its logins can't be told apart. An \
+                 administrator has to give each its own keys or audience in auth.issuers",
+                issuers.join(" and ")
+            ),
+            Self::Audience { claim, given, required } if given.is_empty() => format!(
+                "the JWT's claim {claim} is missing, but this cluster requires the audience \
+                 {required:?}. If the issuer puts it into another claim, name that as \
+                 audience_claim in auth.issuers"
+            ),
+            Self::Audience { claim, given, required } => format!(
+                "the JWT's audience is {}, but this cluster requires {required:?} in the claim \
+                 {claim}",
+                quoted(&given.join(", "))
             ),
             Self::Expired { at_ms, now_ms, skew_s } => format!(
                 "the token has expired: the JWT was valid until {}; {}. Get a new one from its issuer",
@@ -133,6 +154,11 @@ impl Refusal {
                     clock(*now_ms, *skew_s)
                 )
             }
+            Self::NoValue { issuer, claims } => format!(
+                "the JWT is valid, but has no text, whole number or boolean in {}, so no login \
+                 can match. Check the claims of issuer {issuer} in auth.issuers",
+                claims.join(" or ")
+            ),
             Self::NoLogin { issuer, claims, subject } => format!(
                 "the JWT of subject {} is valid, but no principal has a login for its {}. An \
                  administrator can add one with `quorate --profile ADMIN_PROFILE --no-env access \
