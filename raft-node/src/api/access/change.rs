@@ -239,6 +239,10 @@ impl Admin {
             return Err(ApiError::invalid("the request changes nothing"));
         }
         labels::check(&table, &caller, &changes)?;
+        // A copy or a restore must not lose the logins of an issuer that this cluster has yet to get.
+        if request.origin.is_none() {
+            labels::check_issuers(&table, &context.access.settings.issuers, &changes)?;
+        }
         if let Some(owner) = table.robbed(&changes) {
             let message = format!("a token in the request belongs to {owner:?}: issue a new one");
             return Err(ApiError::invalid(message));

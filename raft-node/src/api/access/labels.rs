@@ -6,6 +6,7 @@ use quorate_proto::{admin::v1::Login, v1::ErrorKind};
 use quorate_state_machine::access::{Principal, PrincipalName, PrincipalRow};
 
 use super::{ApiError, Caller, Table};
+use crate::config::IssuerSettings;
 
 /// The logins of a principal.
 pub(super) fn of(principal: &Principal) -> Vec<Login> {
@@ -35,6 +36,26 @@ pub(super) fn attach(
             return Err(ApiError::invalid(format!(
                 "the login {label:?} needs an entry in `tokens` too, with the SHA-256 of a zero \
                  byte and that text"
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a new login that none of these issuers would look up.
+pub(super) fn check_issuers(
+    table: &Table,
+    issuers: &[IssuerSettings],
+    changes: &[PrincipalRow],
+) -> Result<(), ApiError> {
+    let logins = changes.iter().filter_map(|(_, new)| new.as_ref()).flat_map(of);
+    for login in logins.filter(|login| table.owner(&login.sha256()).is_none()) {
+        let Login { issuer, claim, .. } = &login;
+        if !issuers.iter().any(|it| it.login_url() == *issuer && it.claims.contains(claim)) {
+            return Err(ApiError::invalid(format!(
+                "the login {:?} could never match: first add the issuer {issuer} with the claim \
+                 {claim} to auth.issuers on every node",
+                login.label()
             )));
         }
     }
