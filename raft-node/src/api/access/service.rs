@@ -69,8 +69,9 @@ fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principa
 }
 
 fn wire_issuer(settings: &IssuerSettings) -> wire::Issuer {
-    let IssuerSettings { name, url, audience, claims, .. } = settings.clone();
-    wire::Issuer { name, url, audience, claims }
+    let IssuerSettings { name, audience, audience_claim, claims, .. } = settings.clone();
+    let audience_claim = audience_claim.unwrap_or_default();
+    wire::Issuer { name, url: settings.login_url(), audience, claims, audience_claim }
 }
 
 fn caller_quotas(table: &Table, name: &PrincipalName) -> wire::CallerQuotas {

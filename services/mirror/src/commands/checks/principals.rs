@@ -183,6 +183,12 @@ impl Checks<'_> {
                 let what = format!("the mirror's auth.issuers lack the claim {claim} of {name}");
                 self.harm(report, what);
             }
+            if !issuer.audience_claim.is_empty() && same.audience_claim != issuer.audience_claim {
+                let claim = &issuer.audience_claim;
+                let what =
+                    format!("the mirror's auth.issuers lack the audience_claim {claim} of {name}");
+                self.harm(report, what);
+            }
             if same.audience != issuer.audience {
                 report.warn(format!(
                     "tokens of {name} need the audience {:?} at the source, but {:?} at the mirror",
