@@ -12,7 +12,7 @@ use quorate_state_machine::{
     limits::REMOVAL_KEYS,
     mirror::Role,
     outcome::{Accepted, Refused, RemovedRows},
-    table::{Limits, Row, Rows},
+    table::{ANY_ROW, Lifetimes, Limits, Row, Rows},
     types::*,
 };
 
@@ -219,6 +219,131 @@ fn a_wall_clock_that_is_ahead_shortens_no_life() {
     group.pass(200);
     expire(&mut group, far);
     assert_eq!(summary(&group), "renewed@3 -own@4 -default@5");
+}
+
+const HOUR: u64 = 3_600_000;
+
+/// A table in a group whose nodes agree on the time. Its rows have the offsets 0 to 3.
+fn sessions(level: FormatLevel) -> Group {
+    let mut group = Group::at(level);
+    group.agreed_ms = Some(NOW);
+    group.pass(0);
+    group.ok(create(Some(limits(Some(HOUR)))));
+    group.ok(put(vec![
+        record("default", None),
+        record("long", Some(100 * HOUR)),
+        record("never", Some(0)),
+        record("own", Some(2 * HOUR)),
+    ]));
+    group
+}
+
+fn be_down_for(group: &mut Group, ms: u64) {
+    group.agreed_ms = group.agreed_ms.map(|agreed| agreed + ms);
+    group.elect();
+    group.ok(MarkDigest);
+}
+
+/// The keys that a scan shows at the group's clock. Both directions and all conditions must agree.
+fn visible(group: &mut Group) -> Vec<String> {
+    let reader = group.state.reader().unwrap();
+    let log = group.log();
+    let lifetimes =
+        Lifetimes::at(reader.clock().unwrap(), log.table.as_ref().unwrap(), reader.level());
+    let shown = reader.rows(&log, (&[], None), (10, 1000), lifetimes).unwrap().rows;
+    let reversed = reader.rows_in_reverse(&log, (&[], None), (10, 1000), lifetimes).unwrap().rows;
+    assert!(shown.iter().eq(reversed.iter().rev()));
+    drop(reader);
+    for stored in rows(group).into_iter().filter(|row| !row.deleted) {
+        let key = std::str::from_utf8(&stored.key).unwrap();
+        let exists = shown.contains(&stored);
+        for (expected, holds) in
+            [(None, !exists), (Some(ANY_ROW.0), exists), (Some(stored.offset.0), exists)]
+        {
+            let result = group.run(write(&[("unused", None)], &[(key, expected)]));
+            match holds {
+                true => assert!(result.is_ok(), "{key} {expected:?}: {result:?}"),
+                false => assert!(
+                    matches!(result, Err(Refused::KeyMismatch { actual, .. }) if actual.is_some() == exists),
+                    "{key} {expected:?}: {result:?}"
+                ),
+            }
+        }
+    }
+    shown.iter().map(|row| String::from_utf8(row.key.to_vec()).unwrap()).collect()
+}
+
+#[test]
+fn a_row_is_absent_from_the_millisecond_of_its_expiry_and_can_be_written_again() {
+    let mut group = sessions(FormatLevel::V0_11);
+    group.pass(HOUR - 1);
+    group.ok(MarkDigest);
+    assert_eq!(visible(&mut group), ["default", "long", "never", "own"]);
+    group.pass(1);
+    group.ok(MarkDigest);
+    assert_eq!(visible(&mut group), ["long", "never", "own"]);
+
+    group.ok(write(&[("default", Some("again"))], &[("default", None)]));
+    assert_eq!(expire(&mut group, NOW + HOUR).iter().sum::<u64>(), 0);
+    assert_eq!(visible(&mut group), ["default", "long", "never", "own"]);
+    assert_eq!(group.log().table.unwrap().keys, 4);
+}
+
+#[test]
+fn an_outage_hides_expired_rows_from_level_16_on_and_deletes_none() {
+    for (level, expected) in [
+        (FormatLevel::V0_10, &["default", "long", "never", "own"][..]),
+        (FormatLevel::V0_11, &["long", "never"]),
+    ] {
+        let mut group = sessions(level);
+        be_down_for(&mut group, 60 * HOUR);
+        assert_eq!(expire(&mut group, NOW + 60 * HOUR), [0]);
+        assert_eq!(visible(&mut group), expected, "level {level}");
+        assert_eq!(group.log().table.unwrap().keys, 4);
+    }
+}
+
+#[test]
+fn expired_rows_are_absent_while_their_deletion_is_off() {
+    let mut group = sessions(FormatLevel::V0_11);
+    group.ok(SetExpiry { name: name(), on: false, incarnation: None });
+    group.pass(3 * HOUR);
+    group.ok(ExpireRows { name: name() });
+    assert_eq!(visible(&mut group), ["long", "never"]);
+    assert_eq!(group.log().table.unwrap().keys, 4);
+}
+
+#[test]
+fn a_scan_knows_whether_a_row_can_have_expired_since_the_last_entry() {
+    let may_expire_by = |group: &Group, until| {
+        group.state.reader().unwrap().may_expire_by(&group.log(), TimestampMs(until)).unwrap()
+    };
+    let mut group = sessions(FormatLevel::V0_11);
+    assert!(!may_expire_by(&group, NOW + HOUR - 1));
+    assert!(may_expire_by(&group, NOW + HOUR));
+
+    // The outage postpones the deletion, but not the time from which the row is absent.
+    be_down_for(&mut group, HOUR / 2);
+    group.ok(SetTableLimits { name: name(), limits: limits(Some(HOUR + 1)), incarnation: None });
+    assert_eq!(expire(&mut group, NOW + HOUR / 2), [0]);
+    assert!(!is_due(&group, NOW + HOUR + 1));
+    assert!(may_expire_by(&group, NOW + HOUR + 1));
+
+    group.ok(SetTableLimits { name: name(), limits: limits(Some(0)), incarnation: None });
+    assert!(!may_expire_by(&group, NOW + 2 * HOUR - 1));
+    assert!(may_expire_by(&group, NOW + 2 * HOUR));
+}
+
+#[test]
+fn a_waiting_record_of_a_schedule_is_never_hidden() {
+    let mut table = sessions(FormatLevel::V0_11).log().table.unwrap();
+    let encoded = record("id", Some(1)).encode_to_vec().into();
+    let overdue = Row::new(Offset(0), TimestampMs(NOW), encoded).unwrap();
+    for is_schedule in [false, true] {
+        table.limits.schedule = is_schedule;
+        let lifetimes = Lifetimes::at(TimestampMs(NOW + HOUR), &table, FormatLevel::V0_11);
+        assert_eq!(lifetimes.hides(&overdue), !is_schedule);
+    }
 }
 
 #[test]

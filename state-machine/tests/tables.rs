@@ -15,7 +15,7 @@ use quorate_state_machine::{
     outcome::{Accepted, Refused},
     read::RowCheck,
     retention::{OnFull, Retention},
-    table::{KeyCondition, Limits, Row, Rows},
+    table::{KeyCondition, Lifetimes, Limits, Row, Rows},
     types::*,
     view::{ViewError, Write, Writes},
 };
@@ -94,7 +94,7 @@ pub(super) fn rows(group: &Group) -> Vec<Row> {
     let (reader, log) = (group.state.reader().unwrap(), group.log());
     let (mut by_key, mut next) = (Vec::new(), Some(Vec::new()));
     while let Some(from) = next {
-        let page = reader.rows(&log, (&from, None), (2, 1000)).unwrap();
+        let page = reader.rows(&log, (&from, None), (2, 1000), Lifetimes::default()).unwrap();
         by_key.extend(page.rows);
         next = page.next;
     }

@@ -21,6 +21,7 @@ use super::{
     context::{Context, Deadline},
     drain,
     errors::{self, ApiError},
+    tick,
 };
 use crate::{
     disk::health::Health,
@@ -67,6 +68,9 @@ pub async fn answer(context: Weak<Context>, call: LeadershipCall) -> Option<Lead
     Some(match call.request? {
         Request::Canvass(request) => canvass(&context, &request).await,
         Request::Transfer(request) => encode(transfer(&context, request, deadline).await),
+        Request::Tick(request) => {
+            encode(tick::commit(&context, GroupId(request.group), deadline).await)
+        }
         Request::Drain(request) => encode(drain::drain(&context, request, deadline).await),
         Request::RecordDrain(request) => {
             encode(deadline.run(drain::record(&context, request), Effect::Unknown).await)

@@ -78,6 +78,7 @@ mod status;
 mod storage_quota;
 pub mod submitted;
 mod tables;
+mod tick;
 pub mod topic_shares;
 #[cfg(feature = "planted")]
 mod torn_batch;

@@ -160,6 +160,22 @@ impl AgreedClock {
         }
     }
 
+    /// The agreed time, or else the last one plus the time since then. `None`: there was none since
+    /// this node's start.
+    #[must_use]
+    pub fn last_agreed_ms(&self) -> Option<u64> {
+        self.agreed_within(Duration::MAX)
+    }
+
+    /// The same, if there was an agreement less than `limit` ago.
+    fn agreed_within(&self, limit: Duration) -> Option<u64> {
+        self.agreed_ms().or_else(|| {
+            let (agreed_ms, at) = self.state.read().last_agreed?;
+            let passed = self.boot().since(at);
+            (passed < limit).then(|| agreed_ms.saturating_add(passed.as_millis() as u64))
+        })
+    }
+
     /// Has the peers asked if there is no agreed time, and returns once there is one.
     pub async fn agreed(&self) {
         let mut has_asked = false;
@@ -237,12 +253,7 @@ impl AgreedClock {
 
 impl Clock for AgreedClock {
     fn wall_ms(&self) -> u64 {
-        let carried_forward = || {
-            let (agreed_ms, at) = self.state.read().last_agreed?;
-            let passed = self.boot().since(at);
-            (passed < VALID_FOR).then(|| agreed_ms.saturating_add(passed.as_millis() as u64))
-        };
-        self.agreed_ms().or_else(carried_forward).unwrap_or_else(|| self.own_ms())
+        self.agreed_within(VALID_FOR).unwrap_or_else(|| self.own_ms())
     }
 
     fn boot(&self) -> BootInstant {
@@ -311,5 +322,14 @@ mod tests {
         machine.advance(VALID_FOR);
         assert_eq!(clock.agreed_ms(), None);
         assert_eq!(clock.wall_ms(), machine.wall_ms());
+    }
+
+    #[test]
+    fn a_node_that_is_cut_off_counts_on_from_the_last_agreed_time_and_never_from_its_own() {
+        assert_eq!(node(&[1, 2, 3], &[NOW + HOUR]).0.last_agreed_ms(), None);
+        let (clock, machine) = node(&[1, 2, 3], &[NOW + HOUR, NOW, NOW]);
+        assert_eq!(clock.last_agreed_ms(), Some(NOW));
+        machine.advance(Duration::from_millis(5 * HOUR));
+        assert_eq!(clock.last_agreed_ms(), Some(NOW + 5 * HOUR));
     }
 }

@@ -100,6 +100,18 @@ impl Stamps {
         if planted::is("age_by_wall_clock") { stamp.time } else { view.clock_after(stamp) }
     }
 
+    /// The present date as any replica can tell it, also one that is cut off. Only a leader's tenure moves
+    /// the clock, so this goes by the agreed time, as far as the clock would follow it.
+    #[must_use]
+    pub fn date_without_leader(&self, view: &ReadView) -> TimestampMs {
+        let agreed_ms = self.clock.last_agreed_ms();
+        view.clock_after(Stamp {
+            time: TimestampMs(agreed_ms.unwrap_or(0)),
+            tenure: None,
+            trust: agreed_ms.map(|_| Trust { grant_ms: self.grant_ms }),
+        })
+    }
+
     /// Where the clock of an empty group starts. It can be corrected only forward.
     fn first_date(&self) -> TimestampMs {
         let earliest_ms = || {

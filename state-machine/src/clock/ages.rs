@@ -31,7 +31,7 @@ pub struct Inherited {
 pub struct Aging {
     /// In a copy, `None` means that the source has not reported its skips.
     pub inherited: Option<Box<Inherited>>,
-    /// Rows stay past their time to live.
+    /// Rows that have expired are not deleted.
     pub expiry_off: bool,
 }
 

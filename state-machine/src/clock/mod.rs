@@ -2,7 +2,7 @@
 //!
 //! Dates follow the time on which a majority of the nodes agree, and jump with it. Ages leave those
 //! jumps out, so a wrong jump deletes nothing, and nobody has to decide whether it was an outage.
-//! The clock never goes back.
+//! The clock never goes back. A row reads as absent by its date, and is deleted by its age.
 //!
 //! | module | what it holds |
 //! |---|---|

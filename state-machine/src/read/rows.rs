@@ -10,18 +10,18 @@ use crate::{
     keys::{self, Key, ROW},
     outcome::LogDescription,
     table::{
-        Row, Table,
+        Lifetimes, Row, Table,
         compaction::page::{Page, ROW_BYTES, Size},
         layout,
     },
-    types::{Incarnation, Offset},
+    types::{Incarnation, Offset, TimestampMs},
     view::{View, ViewError},
 };
 
 /// Rows in the order of their keys.
 #[derive(Debug, Default)]
 pub struct RowPage {
-    /// Without deletions. It can be empty before the end, while deletions are among the rows.
+    /// Without deletions and expired rows. It can be empty before the end, because those count as bytes.
     pub rows: Vec<Row>,
     /// Where the next page begins. `None`: the range has no more.
     pub next: Option<Vec<u8>>,
@@ -31,9 +31,9 @@ pub struct RowPage {
 const SEARCH_STEP: Size = Size { rows: 1024, bytes: 256 << 10 };
 
 impl RowPage {
-    /// Adds a row unless it is a deletion, and returns whether the page is full.
-    fn add(&mut self, row: Row, left: &mut Size) -> bool {
-        if row.deleted {
+    /// Adds a row unless it reads as absent, and returns whether the page is full.
+    fn add(&mut self, row: Row, lifetimes: Lifetimes, left: &mut Size) -> bool {
+        if row.deleted || lifetimes.hides(&row) {
             left.bytes = left.bytes.saturating_sub(row.record.len() + ROW_BYTES);
             return left.bytes == 0;
         }
@@ -63,7 +63,7 @@ impl<V: View> Reader<V> {
         Ok(tables)
     }
 
-    /// The row of a key, which may be a deletion.
+    /// The stored row of a key, which may be a deletion or have expired.
     pub fn row(&self, log: &LogDescription, key: &[u8]) -> Result<Option<Row>, ViewError> {
         let Some(table) = &log.table else { return Ok(None) };
         let found = layout::find(&self.view, (log.incarnation, table), key)?;
@@ -90,6 +90,7 @@ impl<V: View> Reader<V> {
         log: &LogDescription,
         (from, to): (&[u8], Option<&[u8]>),
         (max_rows, max_bytes): (usize, usize),
+        lifetimes: Lifetimes,
     ) -> Result<RowPage, ViewError> {
         let of = log.incarnation;
         let to = to.map_or_else(|| keys::after_incarnation(ROW, of), |to| keys::row(of, to));
@@ -101,7 +102,7 @@ impl<V: View> Reader<V> {
             self.view.scan(&from, &to, &mut |key, stored| {
                 let key = &key[keys::OF_INCARNATION_BYTES..];
                 let row = self.whole_row(log, key, &Bytes::copy_from_slice(stored));
-                is_full = row.map(|row| page.add(row, &mut left));
+                is_full = row.map(|row| page.add(row, lifetimes, &mut left));
                 if is_full == Ok(false) {
                     return Continue(());
                 }
@@ -118,6 +119,7 @@ impl<V: View> Reader<V> {
         log: &LogDescription,
         (from, to): (&[u8], Option<&[u8]>),
         (max_rows, max_bytes): (usize, usize),
+        lifetimes: Lifetimes,
     ) -> Result<RowPage, ViewError> {
         let of = log.incarnation;
         let from = keys::row(of, from);
@@ -130,14 +132,39 @@ impl<V: View> Reader<V> {
         {
             let key = &last[keys::OF_INCARNATION_BYTES..];
             let row = self.row(log, key)?.ok_or_else(|| damaged(log, "a key has no row"))?;
-            page.next = page.add(row, &mut left).then(|| key.to_vec());
+            page.next = page.add(row, lifetimes, &mut left).then(|| key.to_vec());
             to = last;
         }
         Ok(page)
     }
 
-    /// The same in the order of offsets, with deletions. Empty only if the range has none. Below the log's start, a
-    /// topic also has the replaced rows whose successors are still in the log.
+    /// Whether a row may expire after the time of the group's clock, and by `until`. The answer `false` is certain.
+    pub fn may_expire_by(
+        &self,
+        log: &LogDescription,
+        until: TimestampMs,
+    ) -> Result<bool, ViewError> {
+        let level = self.group.level;
+        let Some(table) = log.table.as_deref().filter(|table| table.hides_expired_rows(level))
+        else {
+            return Ok(false);
+        };
+        if until <= self.group.clock.now() {
+            return Ok(false);
+        }
+        // A row is listed at its date until the clock has passed that date.
+        if table.expiry.first_deadline.is_some_and(|first| first <= until) {
+            return Ok(true);
+        }
+        let Some(from) = table.expiry.first_by_default() else { return Ok(false) };
+        // Dates rise with offsets, so no later row expires by the default before this one would.
+        let oldest = self.rows_by_offset(log, (from, log.next_offset), (1, 1))?;
+        let lifetimes = Lifetimes::at(until, table, level);
+        Ok(oldest.first().is_some_and(|row| lifetimes.has_passed(row.timestamp, None)))
+    }
+
+    /// The stored rows in the order of offsets, with deletions and expired rows. Empty only if the range has none. Below
+    /// the log's start, a topic also has the replaced rows whose successors are still in the log.
     pub fn rows_by_offset(
         &self,
         log: &LogDescription,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::{Row, Table, compaction, head::RowHead, store};
+use super::{Lifetimes, Row, Table, compaction, head::RowHead, store};
 use crate::{
     access::decided::Limits,
     apply::Session,
@@ -241,10 +241,12 @@ pub(crate) fn check<V: View>(
     let rows = last_records(&batch, (log.next_offset, part.header.count));
     // A compare-and-set writes the key that it compares, and looks it up only once.
     let mut compared = BTreeMap::new();
+    let lifetimes = Lifetimes::at(session.now(), table, session.group.level);
+    let exists = |row: &&RowHead| !row.deleted && !lifetimes.has_passed(row.timestamp, row.ttl_ms);
     for KeyCondition { key, offset: expected } in part.keys.iter().flatten() {
         let row = store::head(session, (log.incarnation, table), key)?;
         let expected = *expected;
-        let actual = row.as_ref().filter(|row| !row.deleted).map(|row| row.offset);
+        let actual = row.as_ref().filter(exists).map(|row| row.offset);
         // The policy has deleted such a row, and a later step removes it.
         let actual = actual.filter(|offset| *offset >= table.first_offset());
         let holds = match expected {

@@ -1,4 +1,4 @@
-//! Finds the rows whose time to live has passed.
+//! Finds the rows that are older than their time to live, in order to delete them.
 //!
 //! A deadline follows from the row and from its table's default, so a copy that has both needs
 //! nothing else. Rows with a time to live of their own are listed by deadline. All others expire in
@@ -29,7 +29,7 @@ pub struct Expiry {
     /// Rows that have a time to live of their own. In a schedule, all rows count.
     pub keys_with_ttl: u64,
     /// The list by deadline has no earlier entry. `None`: it is empty.
-    pub(super) first_deadline: Option<TimestampMs>,
+    pub(crate) first_deadline: Option<TimestampMs>,
     /// `None`: no row expires by the table's default.
     sweep: Option<Sweep>,
 }
@@ -45,6 +45,11 @@ impl Expiry {
     /// No row expires before this time. `None`: no row expires.
     pub(super) fn due(&self) -> Option<TimestampMs> {
         self.first_deadline.into_iter().chain(self.sweep.map(|sweep| sweep.due)).min()
+    }
+
+    /// No row that expires by the table's default is before this offset. `None`: there is no such row.
+    pub(crate) fn first_by_default(&self) -> Option<Offset> {
+        self.sweep.map(|sweep| sweep.from)
     }
 
     pub(super) fn restart_sweep(&mut self, is_needed: bool) {
@@ -80,7 +85,7 @@ pub(crate) fn due_key(log: &LogMeta) -> Option<Key> {
     (!is_copy && !log.aging.expiry_off).then(|| keys::rows_due(due, log.incarnation))
 }
 
-fn after(written: TimestampMs, ttl_ms: u64) -> TimestampMs {
+pub(super) fn after(written: TimestampMs, ttl_ms: u64) -> TimestampMs {
     TimestampMs(written.0.saturating_add(ttl_ms))
 }
 

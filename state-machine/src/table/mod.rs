@@ -7,7 +7,8 @@
 //! - `pending`, `store`: reading and changing rows during apply.
 //! - `append`: what an append requires of a table, and does to it.
 //! - `copy`: rows of a copy that don't follow from its batches.
-//! - `expiry`: which rows have expired; `removal`: deleting rows in bounded steps.
+//! - `lifetimes`: which rows have expired, and read as absent.
+//! - `expiry`: which of them may be deleted; `removal`: deleting rows in bounded steps.
 //! - `delivery`: the same for a schedule, whose rows go to another log.
 //! - `compaction`: what readers by offset find below the log's start, and the policies of topics.
 //! - `commands`: changing the limits, expiry, and deletion by prefix.
@@ -20,6 +21,7 @@ pub(crate) mod delivery;
 pub(crate) mod expiry;
 pub(crate) mod head;
 pub(crate) mod layout;
+mod lifetimes;
 mod pending;
 mod removal;
 pub(crate) mod row;
@@ -30,6 +32,7 @@ pub use self::{
     compaction::{Cleanup, Policy},
     copy::Rows,
     expiry::Expiry,
+    lifetimes::Lifetimes,
     row::Row,
 };
 use crate::{

@@ -120,7 +120,10 @@ fn assert_alike(old: &Site, new: &Site) {
     let observe = |site: &Site| {
         let log = site.log();
         let reader = site.group.state.reader().unwrap();
-        let mut rows = reader.rows(&log, (&[], None), (usize::MAX, usize::MAX)).unwrap().rows;
+        let mut rows = reader
+            .rows(&log, (&[], None), (usize::MAX, usize::MAX), Default::default())
+            .unwrap()
+            .rows;
         rows.retain(|row| !row.deleted);
         let by_time: Vec<_> =
             (0..10).map(|ms| reader.offset_for_record_time(&log, ms).unwrap()).collect();

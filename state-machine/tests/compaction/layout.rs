@@ -100,8 +100,8 @@ fn seen(site: &Site) -> Vec<Vec<Row>> {
         |from, size| reader.rows_by_offset(&log, (Offset(from), log.next_offset), size).unwrap();
     let mut seen = vec![
         KEYS.iter().filter_map(|key| reader.row(&log, key.as_bytes()).unwrap()).collect(),
-        reader.rows(&log, (&[], None), ALL).unwrap().rows,
-        reader.rows_in_reverse(&log, (&[], None), ALL).unwrap().rows,
+        reader.rows(&log, (&[], None), ALL, Default::default()).unwrap().rows,
+        reader.rows_in_reverse(&log, (&[], None), ALL, Default::default()).unwrap().rows,
         by_offset(0, ALL),
     ];
     seen.extend((0..log.next_offset.0).step_by(3).map(|from| by_offset(from, (2, LARGE))));

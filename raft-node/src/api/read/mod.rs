@@ -10,7 +10,8 @@
 //! - `serve`, `many`, `tail`, `tail_many`: the RPCs; `outlet`: where a tail's messages go.
 //! - `quiet`: one proof for the tails of a group whose logs don't change.
 //! - `pieces`: divides the large requests of `many`.
-//! - `table`: the RPCs that read a table's rows; `filter`: a tail of some keys.
+//! - `table`: the RPCs that read a table's rows; `expired`: the time by which they judge them.
+//! - `filter`: a tail of some keys.
 //! - `archive`: records before the local start offset.
 //! - `verbatim`: how their batches are sent without a copy.
 mod archive;
@@ -18,6 +19,7 @@ mod beginning;
 mod consistency;
 mod cursor;
 mod elsewhere;
+mod expired;
 mod filter;
 mod leaderless;
 mod many;

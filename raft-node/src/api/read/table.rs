@@ -13,7 +13,7 @@ use quorate_state_machine::{
     outcome::{LogDescription, Refused},
     planted,
     store::ReadView,
-    table::{Table, after_prefix},
+    table::{Lifetimes, Table, after_prefix},
     types::Offset,
 };
 use tonic::Status;
@@ -21,6 +21,7 @@ use tonic::Status;
 use super::{
     LogQuery, MAX_ANSWER_BYTES, check_running,
     cursor::{MESSAGE_BYTES, or_unlimited},
+    expired::Judgement,
     header, view_of_log,
 };
 use crate::{
@@ -31,6 +32,7 @@ use crate::{
         errors::ApiError,
         forward,
         tables::wire_row,
+        tick,
     },
     read::consistency::ConsistentView,
     runtime,
@@ -95,6 +97,27 @@ pub(super) async fn get(
     request: &GetKeysRequest,
     deadline: Deadline,
 ) -> Result<GetKeysResponse, ApiError> {
+    let got = get_once(context, request, deadline).await?;
+    if !got.needs_tick {
+        return Ok(got.response);
+    }
+    let (_, group) = context.locate(&request.log)?;
+    // Both are rare, and would make the future of every get larger.
+    Box::pin(tick::request(context, group, deadline)).await?;
+    Ok(Box::pin(get_once(context, request, deadline)).await?.response)
+}
+
+struct Got {
+    response: GetKeysResponse,
+    /// One of the rows may have expired since the group's last entry.
+    needs_tick: bool,
+}
+
+async fn get_once(
+    context: &Context,
+    request: &GetKeysRequest,
+    deadline: Deadline,
+) -> Result<Got, ApiError> {
     let (name, group) = context.locate(&request.log)?;
     // Programs compute their lists of keys, so an empty one is no mistake.
     if !request.keys.is_empty() {
@@ -106,17 +129,23 @@ pub(super) async fn get(
     check_serves_keys(&log, Table::refuses_lookups)?;
     // A policy has deleted the rows below this offset, and later steps remove them.
     let first_offset = log.table.as_ref().map_or(Offset(0), |table| table.first_offset());
+    let Judgement { lifetimes, present } = Judgement::of(context, group, &view, &log)?;
+    let at_present = present.zip(log.table.as_deref());
+    let at_present = at_present.map(|(now, table)| Lifetimes::at(now, table, view.state.level()));
     let mut newest_deletion = None;
+    let mut needs_tick = false;
     let mut look_up = || {
         let (mut rows, mut bytes) = (Vec::new(), 0);
         for key in &request.keys {
             let Some(row) = view.state.row(&log, key)? else { continue };
-            if row.deleted {
+            let is_absent = row.deleted || lifetimes.hides(&row);
+            if is_absent {
                 newest_deletion = newest_deletion.max(Some(row.offset.0));
             }
-            if row.deleted || row.offset < first_offset {
+            if is_absent || row.offset < first_offset {
                 continue;
             }
+            needs_tick |= at_present.is_some_and(|lifetimes| lifetimes.hides(&row));
             let row = wire_row(row)?;
             bytes += row.encoded_len() + 4;
             if bytes > MAX_ANSWER_BYTES && !rows.is_empty() {
@@ -135,7 +164,8 @@ pub(super) async fn get(
     let rows =
         if request.keys.len() <= FEW_KEYS { look_up() } else { runtime::DISK_WAITS.run(look_up) }?;
     let header = header(context, group, &view.provenance, Some(&log));
-    Ok(GetKeysResponse { header: Some(header), rows, newest_deletion })
+    let response = GetKeysResponse { header: Some(header), rows, newest_deletion };
+    Ok(Got { response, needs_tick })
 }
 
 /// Like [`get`], but it waits until the answer fits into the node's budget.
@@ -165,6 +195,8 @@ struct Progress {
     keys_only: bool,
     reverse: bool,
     compacted_only: bool,
+    /// Only a scan by key leaves out expired rows.
+    lifetimes: Lifetimes,
 }
 
 impl Progress {
@@ -199,6 +231,7 @@ impl Progress {
             keys_only: request.keys_only,
             reverse: request.reverse,
             compacted_only: request.compacted_only && request.from_offset.is_some(),
+            lifetimes: Lifetimes::default(),
         })
     }
 
@@ -232,11 +265,12 @@ impl Progress {
         let most = (usize::try_from(self.rows_left).unwrap_or(usize::MAX), bytes);
         let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {
             Next::Key { from, to } if self.reverse => {
-                let page = state.rows_in_reverse(log, (&from, to.as_deref()), most)?;
+                let page =
+                    state.rows_in_reverse(log, (&from, to.as_deref()), most, self.lifetimes)?;
                 (page.rows, page.next.map(|to| Next::Key { from, to: Some(to) }))
             }
             Next::Key { from, to } => {
-                let page = state.rows(log, (&from, to.as_deref()), most)?;
+                let page = state.rows(log, (&from, to.as_deref()), most, self.lifetimes)?;
                 (page.rows, page.next.map(|from| Next::Key { from, to }))
             }
             Next::Offset(from) => {
@@ -278,6 +312,25 @@ fn decoded_bytes(message: &ScanTableResponse) -> usize {
     message.encoded_len() + size_of_val(&message.rows[..])
 }
 
+/// A view after a tick, if any of the table's rows may have expired since the group's last entry.
+async fn view_for_scan_by_key(
+    context: &Context,
+    query: LogQuery,
+    deadline: Deadline,
+) -> Result<(ConsistentView, LogDescription), ApiError> {
+    let (view, log) = view_of_table(context, query.clone(), deadline).await?;
+    let needs_tick = match Judgement::of(context, query.group, &view, &log)?.present {
+        Some(present) => runtime::in_place(|| view.state.may_expire_by(&log, present))?,
+        None => false,
+    };
+    if !needs_tick {
+        return Ok((view, log));
+    }
+    drop(view);
+    Box::pin(tick::request(context, query.group, deadline)).await?;
+    Box::pin(view_of_table(context, query, deadline)).await
+}
+
 /// Serves a scan. Fails before the stream starts if it can't be served as requested.
 pub(in crate::api) async fn scan(
     context: Arc<Context>,
@@ -293,10 +346,15 @@ pub(in crate::api) async fn scan(
     let mut progress = Progress::of(&request)?;
     let (consistency, incarnation) = (request.consistency.clone(), request.incarnation);
     let query = LogQuery { group, name, consistency, incarnation };
-    let (view, log) = view_of_table(&context, query, deadline).await?;
-    if request.from_offset.is_none() {
-        check_serves_keys(&log, Table::refuses_keys)?;
-    }
+    let (view, log) = match request.from_offset {
+        Some(_) => view_of_table(&context, query, deadline).await?,
+        None => {
+            let (view, log) = view_for_scan_by_key(&context, query, deadline).await?;
+            check_serves_keys(&log, Table::refuses_keys)?;
+            progress.lifetimes = Judgement::of(&context, group, &view, &log)?.lifetimes;
+            (view, log)
+        }
+    };
     let replica = context.replicas.get(group)?;
     let allowance = Allowance::of(&context, &credentials);
     let (rows, mut held) = progress.step_within(&allowance, &view.state, &log).await?;
