@@ -25,6 +25,7 @@ pub use crate::{
     attributes::commands::*,
     copy::commands::*,
     cursor::{
+        change::ChangeHold,
         commands::*,
         commit::{CommitCursor, Decided},
     },
@@ -34,12 +35,12 @@ pub use crate::{
     mirror::{change::*, commands::*},
     placement::SetPlacement,
     producers::commands::*,
-    retention::commands::*,
+    retention::{change::*, commands::*},
     split::{
         commands::{Split, SplitStep},
         ties::commands::MirrorTies,
     },
-    table::{commands::*, compaction::commands::*},
+    table::{change::ChangeTableLimits, commands::*, compaction::commands::*},
 };
 
 /// A command with the type of its answer.
@@ -254,6 +255,7 @@ commands! {
     CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel, GiveUpRecords,
     EndProducer,
     SetRetention, Retain,
+    ChangeRetention, ChangeTableLimits, ChangeHold,
     SetCleanup, Compact,
     SetTableLimits, SetExpiry, ExpireRows, DeleteRows, SetAttributes,
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,

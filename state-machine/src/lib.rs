@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `types`, `limits`, `level` | the domain's types; every limit; which formats a group may use |
 //! | `command`, `outcome` | the list of commands, and their answers and refusals |
+//! | `edit` | what a change does to one limit |
 //! | `batch`, `entry` | the bytes of a batch of records, and of a Raft entry |
 //! | `keys`, `values`, `digest` | the stored state |
 //! | `clock` | dates and ages |
@@ -52,6 +53,7 @@ pub mod command;
 pub mod copy;
 pub mod cursor;
 pub mod digest;
+pub mod edit;
 pub mod entry;
 mod group;
 pub mod history;

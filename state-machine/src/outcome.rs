@@ -485,6 +485,12 @@ pub enum Refused {
         "log {0:?} is not a table. A log must be created as one: quorate log create NAME --table"
     )]
     NoTable(LogName),
+    /// A whole retention lacks a limit that the log has.
+    #[error(
+        "the new retention of log {0:?} leaves out a limit that the log has. To keep the limit, \
+         repeat it. To remove it, name it with an SDK or a command of release 0.11.0 or later"
+    )]
+    LimitLeftOut(LogName),
     /// The table's policy deletes rows, which its followers and caches would not notice.
     #[error(
         "log {0:?} can't be used by key in this way, because its topic's cleanup.policy deletes \
@@ -674,6 +680,7 @@ impl Refused {
             Self::LinkState { .. } => 35,
             Self::TooManyLinks { .. } => 36,
             Self::NoTable(_) => 37,
+            Self::LimitLeftOut(_) => 62,
             Self::NoKeyAccess(_) => 51,
             Self::Partitioned { .. } => 61,
             Self::RowsNotReady(_) => 52,

@@ -13,6 +13,7 @@ mod golden;
 mod handover;
 mod large_records;
 mod large_rows;
+mod limit_changes;
 mod locks;
 mod lost;
 mod mirror_contact;

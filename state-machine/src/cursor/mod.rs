@@ -25,6 +25,7 @@
 //! - `state`: a late copy of an acknowledgement does not put the state back.
 
 pub(crate) mod apply;
+pub(crate) mod change;
 pub(crate) mod codec;
 pub(crate) mod commands;
 pub(crate) mod commit;

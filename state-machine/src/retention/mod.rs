@@ -4,6 +4,7 @@
 //! measured on the group's clock ([`crate::clock`]), and a wrong wall clock adds only minutes to them.
 
 pub(crate) mod apply;
+pub(crate) mod change;
 pub(crate) mod commands;
 pub mod lock;
 pub mod savings;
@@ -121,12 +122,6 @@ impl Slack {
 }
 
 impl Retention {
-    /// Whether it limits nothing.
-    #[must_use]
-    pub fn is_unlimited(&self) -> bool {
-        *self == Self { on_full: self.on_full, ..Self::default() }
-    }
-
     /// The limit for which an append of `records` records and `bytes` bytes has to be refused, if any.
     pub(crate) fn refuses(&self, log: &LogMeta, records: u64, bytes: u64) -> Option<Full> {
         let over = |unit, has: u64, more: u64, max: Option<u64>| {

@@ -14,6 +14,7 @@
 //! - `commands`: changing the limits, expiry, and deletion by prefix.
 
 pub(crate) mod append;
+pub(crate) mod change;
 pub(crate) mod commands;
 pub(crate) mod compaction;
 pub(crate) mod copy;

@@ -98,6 +98,9 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::ExpireRows(_) | Command::DeleteRows(_) => {
             unreachable!("these streams have no tables")
         }
+        Command::ChangeRetention(change) => change.is_whole ^= true,
+        Command::ChangeTableLimits(change) => change.name = other(&change.name),
+        Command::ChangeHold(change) => change.id.log = other(&change.id.log),
         Command::SetAttributes(set) => set.name = other(&set.name),
         Command::CommitCursor(commit) => commit.epoch ^= 1,
         Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {

@@ -296,7 +296,7 @@ fn retention(words: &[&str]) -> Option<Retention> {
         trim_acknowledged: words.contains(&"acknowledged"),
         on_full: if refuse { OnFull::RefuseAppends } else { OnFull::TrimOldest },
     };
-    (refuse || !retention.is_unlimited()).then_some(retention)
+    (retention != Retention::default()).then_some(retention)
 }
 
 /// The value of `key=value`.

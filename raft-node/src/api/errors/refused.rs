@@ -64,6 +64,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::BadCopy { .. }
         | Refused::NotGivenUp { .. }
         | Refused::NoTable(_)
+        | Refused::LimitLeftOut(_)
         | Refused::NoKeyAccess(_)
         | Refused::Partitioned { .. }
         | Refused::TtlWithoutTable(_)
