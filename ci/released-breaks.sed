@@ -3,3 +3,6 @@
 
 # The benchmarks are their own program.
 s/\bquorate bench\b/quorate-bench/g
+
+# A renewal needs the cluster's answer about revocations, or --force.
+s/\bquorate cert renew /&--force /

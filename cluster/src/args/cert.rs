@@ -132,8 +132,8 @@ pub struct ShowArgs {
     replaced, and keep their owner and permissions. Nodes reload them within seconds, and clients \
     for their next connection. The old certificate stays valid until it expires or is revoked. \
     A certificate that is revoked, in the cluster or by a list in its directory (*.crl), is left \
-    out, and the exit code is 1. Asking the cluster needs the permission access. If the cluster \
-    can't be asked, a client's certificate is renewed with a warning.")]
+    out, and the exit code is 1. So is a client's certificate about which the cluster can't be \
+    asked, which needs the permission access.")]
 pub struct RenewArgs {
     /// Certificates, with their keys next to them; ca.pem has to be in the same directory
     #[arg(required = true, value_name = "FILE")]
@@ -144,6 +144,9 @@ pub struct RenewArgs {
     /// How many days the certificates are valid [default: as many as before, at least 365]
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=36_500))]
     pub days: Option<u32>,
+    /// Renew a client's certificate although the cluster can't tell whether it was revoked
+    #[arg(long)]
+    pub force: bool,
 }
 
 /// Check that certificates, keys and authorities match and are valid.
@@ -192,4 +195,7 @@ pub struct RevokeCertificateArgs {
     /// Its id, as quorate cert show and the alarms print it
     #[arg(long, value_name = "ID", requires = "principal")]
     pub id: Option<CertificateId>,
+    /// Accept a --principal that this cluster doesn't have, in case it is added later
+    #[arg(long, requires = "principal")]
+    pub force: bool,
 }

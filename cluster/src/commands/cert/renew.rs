@@ -1,13 +1,13 @@
-//! `quorate cert renew`. It leaves out revoked certificates, because their successors would be valid.
+//! `quorate cert renew`. It leaves out the certificates that are or may be revoked, because their
+//! successors would be valid.
 
 use std::path::Path;
 
-use quorate_kit::{exit::Failure, output::Output, shell};
+use quorate_kit::{exit::Failure, output::Output};
 use quorate_tls::{
     authority::{Issued, Wanted},
     presented::CertificateId,
 };
-use serde::Serialize;
 use uuid::Uuid;
 
 use super::{
@@ -29,69 +29,56 @@ struct Successor {
     old_id: CertificateId,
 }
 
-/// With the field names of `--output json`.
-#[derive(Serialize)]
-struct Renewed {
-    #[serde(flatten)]
-    new: Written,
-    warning: Option<String>,
-}
-
 /// Renews the certificates.
 ///
 /// # Errors
-/// A file can't be used or written, or a certificate is revoked.
+/// A file can't be used or written, or a certificate is or may be revoked.
 pub fn run(args: &RenewArgs, revocations: &Revocations<'_>, output: Output) -> Result<(), Failure> {
     let mut successors = Vec::new();
     let mut revoked = Vec::new();
+    let mut doubtful = Vec::new();
     // Everything is read and issued before the first file is replaced.
     for file in &args.files {
+        let name = file.display();
         match revocations.standing(file, &files::dir(file).join(AUTHORITIES))? {
-            Standing::NotRevoked => successors.push((successor(file, args)?, None)),
-            Standing::Unknown(why) => successors.push((successor(file, args)?, Some(why))),
-            Standing::Revoked(how) => {
-                revoked.push(format!("{}: the certificate is {how}", file.display()));
+            Standing::Revoked(how) => revoked.push(format!("{name}: the certificate is {how}")),
+            Standing::Unknown(why) if !args.force => {
+                doubtful.push(format!("{name}: can't tell whether it was revoked ({why})"));
             }
+            Standing::NotRevoked | Standing::Unknown(_) => successors.push(successor(file, args)?),
         }
     }
     let mut renewed = Vec::new();
     let mut lines = String::new();
-    for (Successor { cluster_id, pair, issued, days, old_id }, doubt) in successors {
+    for Successor { cluster_id, pair, issued, days, old_id } in successors {
         pair.write(&issued, true)?;
         let new = Written::of(cluster_id, pair)?;
-        let file = new.certificate.display();
         lines += &format!(
-            "renewed {file}, {}; its id was {old_id}, and is {}\n",
+            "renewed {}, {}; its id was {old_id}, and is {}\n",
+            new.certificate.display(),
             new.validity(days),
             new.id
         );
-        let warning = doubt.map(|why| warning(&new.certificate, old_id, &why));
-        if let Some(warning) = &warning {
-            output.note(&format!("! {file}: {warning}"));
-        }
-        renewed.push(Renewed { new, warning });
+        renewed.push(new);
     }
     if !renewed.is_empty() {
         output.answer(&renewed, || lines)?;
     }
-    if revoked.is_empty() {
-        return Ok(());
-    }
+    let advice = match (revoked.is_empty(), doubtful.is_empty()) {
+        (true, true) => return Ok(()),
+        (false, _) => {
+            "leave a revoked certificate out, or delete it. If its owner is to have access again, \
+             issue a new one with quorate cert client or quorate cert node, and --force"
+        }
+        (true, false) => {
+            "a renewal would undo a revocation, so select the certificate's cluster with an \
+             administrator's --profile. If you know that its owner is to have access, add --force"
+        }
+    };
+    let reasons = [revoked, doubtful].concat().join("; ");
     let effect =
         if renewed.is_empty() { "nothing was renewed" } else { "only the others were renewed" };
-    Err(Failure::refused(format!("{}; {effect}", revoked.join("; "))).advise(
-        "leave it out, or delete it. If its owner is to have access again, issue a new one with \
-         quorate cert client or quorate cert node, and --force",
-    ))
-}
-
-fn warning(file: &Path, old_id: CertificateId, why: &str) -> String {
-    format!(
-        "can't tell whether the old certificate was revoked. If it was, the new one gives access \
-         again. Before you hand it out, look for {old_id} in the log _quorate/audit, and if it is \
-         there, run `quorate cert revoke {}`. Reason: {why}",
-        shell::path(file)
-    )
+    Err(Failure::refused(format!("{reasons}; {effect}")).advise(advice))
 }
 
 fn successor(file: &Path, args: &RenewArgs) -> Result<Successor, Failure> {

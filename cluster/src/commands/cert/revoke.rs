@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_client::GetAccessResponse;
 use quorate_kit::{
-    access::{Access, RevokedCertificate, Withdrawal, is_removed},
+    access::{Access, RevokedCertificate, Withdrawal},
     exit::{Exit, Failure},
     options::Global,
     output::Output,
@@ -26,10 +26,14 @@ use crate::{
 const NODE_REMARK: &str = "! clients still take its holder for a node until you replace the authority; \
     see the manual, \"Rotating credentials\"";
 
+/// What no revocation covers in an open cluster.
+const OPEN_REMARK: &str =
+    "! until you run quorate access enforce, its holder can call without any certificate";
+
 /// Revokes the certificate.
 ///
 /// # Errors
-/// It is no client's or node's certificate, or the cluster refuses the change.
+/// It is no client's or node's certificate, its principal is unknown, or the cluster refuses the change.
 pub async fn run(
     args: &RevokeCertificateArgs,
     global: &Global,
@@ -44,10 +48,18 @@ pub async fn run(
     };
     let RevokedCertificate { principal, id } = &certificate;
     let is_node = principal == NODES_PRINCIPAL;
+    let is_name_certain = is_node || args.file.is_some() || args.force;
     let edit = |table: &GetAccessResponse| {
-        let remarks =
-            if is_node { vec![NODE_REMARK.to_owned()] } else { remarks(table, principal) };
-        Ok((RevokedCertificate::request(std::slice::from_ref(&certificate)), remarks))
+        // A revocation counts only under the certificate's own name, so a typing error would leave it valid.
+        if !is_name_certain && table.principals.iter().all(|known| known.name != *principal) {
+            let what = format!("no principal is named {principal:?}; nothing was revoked");
+            return Err(Failure::refused(what).advise(
+                "quorate access list shows the names; if the certificate has this one, add --force",
+            ));
+        }
+        let is_open = !table.enforced && table.administrators.is_empty();
+        let remark = if is_node { Some(NODE_REMARK) } else { is_open.then_some(OPEN_REMARK) };
+        Ok((RevokedCertificate::request(std::slice::from_ref(&certificate)), remark))
     };
     let updated = Access::new(global)?.update(None, edit).await;
     // A node's certificate admits it only to its own cluster.
@@ -56,8 +68,10 @@ pub async fn run(
         command: format!("quorate {}", certificate.subcommand()),
     });
     let elsewhere = at_other_sites(taken, &updated, global, output).await;
-    let (done, remarks) = updated?;
-    remarks.iter().for_each(|remark| output.note(remark));
+    let (done, remark) = updated?;
+    if let Some(remark) = remark {
+        output.note(remark);
+    }
     let document = json!({
         "principal": principal,
         "id": id,
@@ -87,21 +101,4 @@ fn in_file(file: &Path) -> Result<RevokedCertificate, Failure> {
         })?,
     };
     Ok(RevokedCertificate { principal: principal.to_owned(), id: certificate.id.to_string() })
-}
-
-/// What the revocation doesn't cover in the cluster with this table.
-fn remarks(table: &GetAccessResponse, name: &str) -> Vec<String> {
-    let mut remarks = Vec::new();
-    if !table.principals.iter().any(|principal| principal.name == name && !is_removed(principal)) {
-        remarks.push(format!(
-            "! no principal is named {name}; one that is added later refuses the certificate"
-        ));
-    }
-    if !table.enforced && table.administrators.is_empty() {
-        remarks.push(
-            "! until you run quorate access enforce, its holder can call without any certificate"
-                .to_owned(),
-        );
-    }
-    remarks
 }

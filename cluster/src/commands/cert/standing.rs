@@ -1,7 +1,7 @@
 //! Whether a certificate is revoked: on a list next to it, or in the cluster.
 //!
 //! Renewing is how an operator repairs a cluster or a credential that has stopped working. So a
-//! cluster that can't be asked is never an error, and only leaves the standing unknown.
+//! cluster that can't be asked only leaves the standing unknown, which the operator can overrule.
 
 use std::{cell::OnceCell, path::Path};
 

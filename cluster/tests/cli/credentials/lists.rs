@@ -15,13 +15,15 @@ fn a_certificate_on_a_list_is_reported_and_not_renewed() {
         fs::copy(stored.join(name), dir.path().join(name)).unwrap();
     }
     let fails = |command: &str, file: &str| {
-        let mut cert = program("", &["cert", command, file]);
+        let words: Vec<&str> =
+            ["cert"].into_iter().chain(command.split(' ')).chain([file]).collect();
+        let mut cert = program("", &words);
         cert.env_remove("QUORATE_ENDPOINTS");
         let output = cert.current_dir(dir.path()).output().unwrap();
         assert_eq!(output.status.code(), Some(1), "{output:?}");
         text(&output.stdout) + &text(&output.stderr)
     };
-    for command in ["check", "renew"] {
+    for command in ["check", "renew --force"] {
         let lost = fails(command, "client-lost.pem");
         assert!(lost.contains("is revoked in ./revoked.crl"), "{lost}");
         // This one lacks only a key.

@@ -1,4 +1,4 @@
-//! `quorate cert check` and `renew` ask the cluster for revocations, and work without its answer.
+//! `quorate cert check` and `renew` ask the cluster for revocations. No renewal undoes one.
 
 use std::process::Output;
 
@@ -42,29 +42,37 @@ fn a_revoked_certificate_fails_the_check_and_is_left_out_of_a_renewal() {
 }
 
 #[test]
-fn without_the_clusters_answer_a_certificate_is_renewed_with_a_warning() {
+fn without_the_clusters_answer_a_certificate_is_renewed_only_by_force() {
     let mut cluster = Cluster::secured_as(CLUSTER_ID, 1);
     let billing = Certificate::issue(&cluster, "billing", "billing");
     let guest = Certificate::issue(&cluster, "guest", "guest");
-    let warns = |output: Output, why: &str| {
-        let all = printed(&output, 0);
-        assert!(all.contains(DOUBT) && all.contains(why), "{all}");
-    };
     let other = path(&cluster, "other");
     run(&cluster, &format!("cert init --dir {other}\ncert client billing --dir {other}"));
     let foreign = format!("{other}/client-billing.pem");
     let missing = path(&cluster, "missing.toml");
-    for command in ["check", "renew"] {
-        warns(guest.quorate(&cluster, &["cert", command, billing.name()]), "no rule allows");
-        warns(cluster.quorate(&["cert", command, &foreign]), "another one is selected");
-        warns(cluster.quorate(&["cert", command, billing.name(), "--profile", &missing]), &missing);
+    for (command, code) in [("check", 0), ("renew", 1)] {
+        let doubts = |output: Output, why: &str| {
+            let all = printed(&output, code);
+            assert!(all.contains(DOUBT) && all.contains(why), "{all}");
+        };
+        doubts(guest.quorate(&cluster, &["cert", command, billing.name()]), "no rule allows");
+        doubts(cluster.quorate(&["cert", command, &foreign]), "another one is selected");
+        doubts(
+            cluster.quorate(&["cert", command, billing.name(), "--profile", &missing]),
+            &missing,
+        );
     }
-    assert!(is_renewed(&cluster, &billing));
+    assert!(!is_renewed(&cluster, &billing));
 
     cluster.kill_node(1);
     let node = path(&cluster, "certs/node-1.pem");
-    let renewed = cluster.json(&["cert", "renew", guest.name(), &node, "--timeout", "200ms"]);
-    assert!(renewed[0]["warning"].as_str().expect("a warning").contains(&guest.id), "{renewed}");
-    assert!(renewed[1]["id"].is_string() && renewed[1]["warning"].is_null(), "{renewed}");
+    let renew = ["cert", "renew", guest.name(), &node, "--timeout", "200ms"];
+    let refusal = printed(&cluster.quorate(&renew), 1);
+    assert!(
+        refusal.contains(&format!("renewed {node}")) && refusal.contains("--force"),
+        "{refusal}"
+    );
+    assert!(!is_renewed(&cluster, &guest));
+    cluster.ok(&[&renew[..], &["--force"]].concat());
     assert!(is_renewed(&cluster, &guest));
 }

@@ -89,7 +89,8 @@ fn nobody_revokes_the_certificate_in_use_or_that_of_a_stronger_principal() {
     // A revocation counts only for the principal that the certificate names.
     let id = cluster.json(&["cert", "show", &root])[0]["id"].take();
     let args = ["cert", "revoke", "--principal", "nobody", "--id", id.as_str().expect("an id")];
-    assert!(text(&clerk.quorate(&cluster, &args).stderr).contains("no principal is named nobody"));
+    assert!(cluster.fails(&args, 1).contains("no principal is named \"nobody\""));
+    assert!(clerk.quorate(&cluster, &[&args[..], &["--force"]].concat()).status.success());
 
     let second = Certificate::issue(&cluster, "second", "root");
     cluster.ok(&["log", "list"]);

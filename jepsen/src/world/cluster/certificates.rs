@@ -40,7 +40,8 @@ impl Cluster {
         authority_key: &Path,
     ) -> Result<()> {
         let renew = || {
-            let mut command = self.cli(&["cert", "renew", "--authority-key"])?;
+            // An interrupted run can leave the administrator without a certificate to ask the cluster with.
+            let mut command = self.cli(&["cert", "renew", "--force", "--authority-key"])?;
             command.arg(authority_key).arg(file);
             Ok(command)
         };

@@ -34,11 +34,11 @@ impl RevokedCertificate {
         ids.map(|id| Self { principal: principal.name.clone(), id: id.clone() })
     }
 
-    /// The subcommand of `quorate` that revokes it.
+    /// The subcommand of `quorate` that revokes it, also in a cluster that lacks its principal.
     #[must_use]
     pub fn subcommand(&self) -> String {
         let principal = shell::word(&self.principal);
-        format!("cert revoke --principal {principal} --id {}", shell::word(&self.id))
+        format!("cert revoke --principal {principal} --id {} --force", shell::word(&self.id))
     }
 
     /// The request that revokes these.
