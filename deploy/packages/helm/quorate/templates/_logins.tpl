@@ -32,8 +32,9 @@
 {{- $entries = append $entries $entry -}}
 {{- end -}}
 {{- range $index, $issuer := $logins.issuers -}}
-{{- $entry := pick $issuer "name" "url" "claims" "keys" -}}
+{{- $entry := pick $issuer "name" "url" "instance" "claims" "keys" -}}
 {{- $_ := set $entry "audience" ($issuer.audience | default $audience | toString) -}}
+{{- $_ := set $entry "audience_claim" $issuer.audienceClaim -}}
 {{- $_ := set $entry "token_file" $issuer.tokenFile -}}
 {{- if hasKey $issuer "clockSkewSeconds" }}{{ $_ := set $entry "clock_skew_s" (int64 $issuer.clockSkewSeconds) }}{{ end -}}
 {{- if $issuer.caSecret }}{{ $_ := set $entry "ca" (printf "/etc/quorate/issuer-%d/ca.crt" $index) }}{{ end -}}
@@ -41,11 +42,17 @@
 {{- end -}}
 {{- $tables := list -}}
 {{- $names := list -}}
+{{- $instances := list -}}
 {{- range $entries -}}
 {{- if has .name $names -}}
 {{- fail (printf "two issuers in `logins` have the name %s; logins.kubernetesIssuer has the name k8s" .name) -}}
 {{- end -}}
 {{- $names = append $names .name -}}
+{{- $instance := printf "%s#%s" .url (.instance | default "") -}}
+{{- if has $instance $instances -}}
+{{- fail (printf "two issuers in `logins` have the url %s; give the new one its own instance" .url) -}}
+{{- end -}}
+{{- $instances = append $instances $instance -}}
 {{- $tables = append $tables (include "quorate.logins.table" .) -}}
 {{- end -}}
 env:
