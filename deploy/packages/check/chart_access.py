@@ -44,6 +44,12 @@ def _check_issuers(chart: Chart) -> None:
     chart.refuses("have the name k8s", f"{TRUSTING},logins.issuers[0].name=k8s,logins.issuers[0].url=https://a.example")
     chart.refuses("url", f"{SECURED},logins.issuers[0].name=corp")
 
+    same_url = f"{TRUSTING},logins.issuers[0].name=eu,logins.issuers[0].url=https://issuer.example.com"
+    chart.refuses("its own instance", same_url)
+    distinct = f"{same_url},logins.issuers[0].instance=eu,logins.issuers[0].audienceClaim=client_id"
+    setting = variables(pods(chart.render("--set", distinct))["quorate"])["QUORATE_AUTH_ISSUERS"]
+    assert 'audience_claim = "client_id", instance = "eu", name = "eu"' in setting
+
 
 def _check_services_log_in(chart: Chart) -> None:
     for path, workload, account, enabled in (

@@ -34,8 +34,8 @@ logins:
   # The audience that those tokens must have, and the default for `issuers`. RELEASE.NAMESPACE.svc, if empty.
   audience: ""
   # Other providers, for example: [{ name: corp, url: "https://login.example.com", claims: [sub, groups] }]
-  # Each may also have `audience`, `keys`, `tokenFile` and `clockSkewSeconds`, as in the setting auth.issuers, and
-  # `caSecret`: a secret with ca.crt, if the provider's certificate is from a private authority.
+  # Each may also have `audience`, `audienceClaim`, `instance`, `keys`, `tokenFile` and `clockSkewSeconds`, as in the
+  # setting auth.issuers, and `caSecret`: a secret with ca.crt, if the provider's certificate is from a private authority.
   issuers: []
 
 storage:
