@@ -372,7 +372,7 @@ fn the_service_finds_damage_and_begins_a_new_chain() {
 }
 
 #[test]
-fn only_the_permission_to_read_is_required() {
+fn a_run_that_may_only_read_archives_the_logs_and_fails_for_its_holds() {
     let cluster = Cluster::secured();
     cluster.ok(&["log", "create", "l", "--max-records", "2"]);
     let run = |principal: &str, rule: &str| {
@@ -388,7 +388,8 @@ fn only_the_permission_to_read_is_required() {
     let (code, message) = run("partial", "read:l");
     assert!(code == Some(1) && !cluster.path("backup").exists(), "{message}");
     let (code, message) = run("reader", "read:*");
-    assert_eq!(code, Some(0), "{message}");
+    assert!(code == Some(1) && message.contains("add --hold-bytes 0"), "{message}");
+    assert_eq!(offline(&cluster, "verify").0, 0);
     for step in ["can't hold records", "can't report"] {
         assert_eq!(message.matches(step).count(), 1, "{message}");
     }

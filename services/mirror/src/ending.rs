@@ -25,8 +25,10 @@ const NAMED_LOGS: usize = 3;
 pub enum Copies {
     /// The deletion is refused if there are any.
     Refuse,
-    /// They become ordinary logs with new incarnations.
+    /// They become ordinary logs with new incarnations, unless some are still being copied.
     Keep,
+    /// They become ordinary logs, even if they lack rows or parts of atomic appends.
+    KeepUnfinished,
     /// They are deleted, unless the source may lack some of their records.
     Delete,
     /// They are deleted, even if no other site has their records.
@@ -62,7 +64,9 @@ impl Mirror {
         let [source, copy] = if is_source_here { [here, other] } else { [other, here] };
         let mut deleted = Deleted::default();
         // The source is first, so that no runner copies the logs again, or seals the source.
-        if copies == Copies::Keep {
+        if matches!(copies, Copies::Keep | Copies::KeepUnfinished) {
+            refuse_unfinished(&source, copies).await?;
+            refuse_unfinished(&copy, copies).await?;
             detach(&source, &mut deleted).await?;
             detach(&Site::read(&copy.client, &self.name, true).await?, &mut deleted).await?;
             return Ok(deleted);
@@ -137,8 +141,9 @@ pub async fn delete(site: &Client, name: &str, copies: Copies) -> Result<Deleted
     let site = Site::read(site, name, true).await?;
     refuse_hidden(&site, None).await?;
     let mut deleted = Deleted::default();
-    if copies == Copies::Keep {
+    if matches!(copies, Copies::Keep | Copies::KeepUnfinished) {
         refuse_runner(&site).await?;
+        refuse_unfinished(&site, copies).await?;
         detach(&site, &mut deleted).await?;
         return Ok(deleted);
     }
@@ -199,6 +204,30 @@ fn lacks_rows(log: &LogInfo) -> bool {
     log.table.is_some_and(|table| table.incomplete)
 }
 
+/// Whether a copy is in a state that its original never had.
+fn is_unfinished(log: &LogInfo) -> bool {
+    log.partial || lacks_rows(log)
+}
+
+/// Whether a deletion has changed some of the site's groups. It may then always finish.
+fn has_begun(site: &Site) -> bool {
+    site.rows.len() < site.groups as usize || site.rows.iter().any(is_ending)
+}
+
+/// Without its link, an unfinished copy could never be completed.
+async fn refuse_unfinished(site: &Site, copies: Copies) -> Result<()> {
+    if copies == Copies::KeepUnfinished || has_begun(site) {
+        return Ok(());
+    }
+    let Some(log) = list_copies(site).await?.into_iter().find(is_unfinished) else { return Ok(()) };
+    Err(Error::State(format!(
+        "the copy of {:?} at {} is still catching up, and may lack rows or parts of atomic appends, \
+         so nothing was changed. Let a runner finish, or add --skip-checks to keep it as it is",
+        log.name,
+        site.address()
+    )))
+}
+
 /// Either site may then have the only complete logs.
 fn interrupted(name: &str) -> Error {
     Error::Copies(format!(
@@ -227,11 +256,9 @@ fn refuse_only_copies<'a>(
     )))
 }
 
-/// A source that keeps its half of the link may refuse appends (`--max-loss`). A deletion
-/// that has begun may always finish.
+/// A source that keeps its half of the link may refuse appends (`--max-loss`).
 async fn refuse_runner(site: &Site) -> Result<()> {
-    let has_begun = site.rows.len() < site.groups as usize || site.rows.iter().any(is_ending);
-    if has_begun || !has_copy_role(site) {
+    if has_begun(site) || !has_copy_role(site) {
         return Ok(());
     }
     let link = status(&site.client).await?.links.into_iter().find(|link| link.name == site.name);
@@ -298,7 +325,7 @@ async fn detach(site: &Site, deleted: &mut Deleted) -> Result<()> {
     deleted.note(site);
     let logs = list_copies(site).await?;
     deleted.kept += logs.len() as u64;
-    let unfinished = logs.into_iter().filter(|log| log.partial || lacks_rows(log));
+    let unfinished = logs.into_iter().filter(is_unfinished);
     deleted.unfinished.extend(unfinished.map(|log| log.name));
     for row in &site.rows {
         let is_this = |other: &LinkStatus| other.group == row.group;

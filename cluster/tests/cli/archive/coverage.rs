@@ -97,10 +97,19 @@ fn a_log_can_be_excluded_and_included_again() {
 }
 
 #[test]
-fn a_pattern_without_a_match_needs_attention() {
+fn a_pattern_without_a_match_begins_no_archive_and_needs_attention_later() {
     let cluster = Cluster::of(1);
     append(&cluster, "orders/1", 1);
-    let (_, warnings) = once(&cluster, &["--logs", "order/*,orders/*"]);
+    let logs = ["--logs", "order/*,orders/*"];
+    let run = ["archive", "run", "--once", "--to", &folder(&cluster)];
+    let refusal = cluster.fails(&[&run[..], &logs].concat(), 1);
+    assert!(refusal.contains("no log matches --logs order/*;"), "{refusal}");
+    assert!(!cluster.path("backup/archive.json").exists());
+
+    append(&cluster, "order/1", 1);
+    once(&cluster, &logs);
+    cluster.ok(&["log", "delete", "order/1", "--yes"]);
+    let (_, warnings) = once(&cluster, &logs);
     assert!(warnings.contains("no log matches --logs order/*;"), "{warnings}");
     let (code, status) = offline(&cluster, "status");
     assert!(code == 1 && status["attention"].to_string().contains("order/*"), "{status}");
@@ -155,8 +164,11 @@ fn an_archiver_of_a_few_logs_speaks_only_for_its_own_archive() {
         command.env("QUORATE_TOKEN_FILE", cluster.path("token")).output().unwrap()
     };
     let to = folder(&cluster);
-    let run =
-        as_shop(&["archive", "run", "--once", "--to", &to, "--logs=shop/*", "--alarm-after=1ms"]);
+    let nightly = ["archive", "run", "--once", "--to", &to, "--logs=shop/*", "--alarm-after=1ms"];
+    let run = as_shop(&nightly);
+    assert_eq!(run.status.code(), Some(1), "{run:?}");
+    assert!(text(&run.stderr).contains("add --no-principals"), "{run:?}");
+    let run = as_shop(&[&nightly[..], &["--no-principals"]].concat());
     assert!(run.status.success() && !text(&run.stderr).contains("can't report"), "{run:?}");
     cluster.wait("the alarm", |c| has_alarm(c, "archive_behind"));
     let (_, status) = offline(&cluster, "status");

@@ -27,6 +27,13 @@ fn a_run_without_a_group_protects_only_after_a_run_with_it() {
     let once = ["archive", "run", "--to", &folder, "--once"];
     fails_with(&cluster, &[&once[..], &["--timeout", "3s"]].concat(), "group 2 is unavailable");
     cluster.wait("the shortfall", |c| problems(c) == LACKING);
+    let target = Cluster::another(1);
+    let restore = ["restore", "--from", &folder, "--yes"];
+    let refusal = target.fails(&restore, 1);
+    assert!(refusal.contains("group 2 was unavailable, so this chain has none"), "{refusal}");
+    target.fails(&["read", "here"], 1);
+    target.ok(&[&restore[..], &["--skip-damaged"]].concat());
+    assert_eq!(target.ok(&["read", "here"]), "before\n");
 
     cluster.start_node(4);
     cluster.wait("the group", |c| c.quorate(&["read", "yonder"]).status.success());
@@ -112,6 +119,8 @@ fn a_record_without_an_intact_copy_stops_only_the_backup_of_its_log() {
     let once = ["archive", "run", "--to", &folder, "--once"];
     fails_with(&cluster, &once, "can't archive log \"rotten\"");
     assert_eq!(cluster.json(&["archive", "status", &folder])["missing_groups"], json!([group]));
+    let refusal = cluster.fails(&["restore", "--from", &folder, "--prefix", "old/", "--yes"], 1);
+    assert!(refusal.contains("\"rotten\" had records without an intact copy"), "{refusal}");
     cluster.ok(&["restore", "--from", &folder, "--logs", &healthy, "--prefix", "old/", "--yes"]);
     assert_eq!(cluster.ok(&["read", &format!("old/{healthy}")]), "well\n");
 

@@ -76,7 +76,7 @@ fn a_restore_that_stops_among_the_rows_or_the_records_continues() {
 }
 
 #[test]
-fn the_plan_says_that_a_table_may_lack_rows() {
+fn a_table_that_may_lack_rows_is_restored_only_on_request() {
     let cluster = Cluster::of(1);
     let old = TestTable(&cluster, "old").create();
     old.write("a=1");
@@ -91,9 +91,11 @@ fn the_plan_says_that_a_table_may_lack_rows() {
     let folder = cluster.path("archive").display().to_string();
     cluster.quorate(&["archive", "run", "--once", "--to", &folder]);
 
-    let shown =
-        ok(&cluster, &format!("restore --yes --from {folder} --at {at} --exact --prefix r/"));
-    assert!(shown.contains("may lack rows") && shown.contains("missing in r/new:"), "{shown}");
+    let restore = format!("restore --yes --from {folder} --at {at} --exact --prefix r/");
+    let refusal = cluster.fails(&restore.split(' ').collect::<Vec<_>>(), 1);
+    assert!(refusal.contains("table new may lack rows at this point; nothing was"), "{refusal}");
+    let shown = ok(&cluster, &format!("{restore} --skip-damaged"));
+    assert!(shown.contains("may lack rows"), "{shown}");
     assert_eq!(TestTable(&cluster, "r/new").words(), "b=1");
     assert_eq!(TestTable(&cluster, "r/old").words(), "a=1 b=1");
 }

@@ -135,6 +135,25 @@ fn a_trimmed_table_passes_along_a_chain_also_after_the_runner_has_missed_records
 }
 
 #[test]
+fn an_incomplete_table_outlives_its_link_only_on_request() {
+    let (eu, us) = Site::pair();
+    let table = TestTable(&eu, "t").create();
+    table.write("a=1 b=1");
+    table.trim(2);
+    us.ok(&["mirror", "create", "dr", "--from", &eu.profile, "--logs", "t"]);
+    copy_first_piece(&eu, &us);
+    let keep = ["mirror", "delete", "dr", "--from", &eu.profile, "--keep-copies"];
+    let refusal = us.fails(&keep, 1);
+    assert!(
+        refusal.contains("the copy of \"t\"") && refusal.contains("--skip-checks"),
+        "{refusal}"
+    );
+    assert_eq!(eu.json(&["mirror", "status"])["links"][0]["name"], "dr");
+    let deleted = us.json(&[&keep[..], &["--skip-checks"]].concat());
+    assert_eq!(deleted["unfinished_logs"], json!(["t"]));
+}
+
+#[test]
 fn an_incomplete_table_is_named_by_a_promotion_and_completed_by_a_switch() {
     let (eu, us) = Site::pair();
     let table = TestTable(&eu, "t").create();

@@ -47,7 +47,7 @@ fn one_rule_covers_a_topic_and_a_rule_for_its_name_does_not() {
 fn an_archiver_that_sees_a_part_says_so_until_its_archive_is_extended() {
     let site = secured('a', "--allow read:t --allow configure:*");
     let folder = site.path("backup").display().to_string();
-    let once = format!("archive run --once --logs t --to {folder}");
+    let once = format!("archive run --once --no-principals --logs t --to {folder}");
     fill(&site, "t");
     exits(&site, &once, 0);
     site.ok(&words("topic grow t --partitions 2"));
@@ -197,7 +197,8 @@ fn a_runner_copies_the_logs_that_the_mirror_allows() {
 fn an_archiver_that_may_not_report_names_the_rule() {
     let site = secured('a', "--allow read:t/#");
     site.ok(&words("topic create t --partitions 2"));
-    let once = format!("archive run --once --logs t --to {}", site.path("backup").display());
+    let folder = site.path("backup").display().to_string();
+    let once = format!("archive run --once --no-principals --hold-bytes 0 --logs t --to {folder}");
     has(&exits(&site, &once, 0), "configure on the archive's patterns");
     site.ok(&words("access add service --allow configure:t/#"));
     assert!(!exits(&site, &once, 0).contains("can't report"));

@@ -235,9 +235,6 @@ impl<'a> Drill<'a> {
         }
         for log in &plan.logs {
             let name = &log.original;
-            if log.lacks_rows {
-                report.fail(format!("table {name} may lack rows")).fix(&status);
-            }
             if point.gaps().iter().any(|gap| gap.log == *name && !gap.is_intended()) {
                 report
                     .warn(format!("some trimmed records of {name} were never archived"))

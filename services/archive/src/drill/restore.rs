@@ -48,7 +48,6 @@ pub struct Round {
 pub struct Log {
     pub name: String,
     pub original: String,
-    pub lacks_rows: bool,
 }
 
 #[derive(Deserialize)]

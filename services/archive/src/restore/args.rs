@@ -63,8 +63,8 @@ pub struct RestoreArgs {
     /// Include the archived records that the logs had already trimmed, back to the latest gap
     #[arg(long, requires = "from")]
     pub(super) all_history: bool,
-    /// Restore all that is intact in a damaged archive. The plan names the lost records; each becomes
-    /// an empty record with the header quorate-lost
+    /// Restore all that is intact in a damaged or incomplete archive. The plan names the lost records;
+    /// each becomes an empty record with the header quorate-lost
     #[arg(long, requires = "from")]
     pub(super) skip_damaged: bool,
     /// Begin to write without first reading the records to check them, as restores above 256 MiB do
@@ -80,7 +80,7 @@ pub struct RestoreArgs {
     /// Write nothing to the archive; its --keep may then delete the chain that is being restored
     #[arg(long, requires = "from")]
     pub(super) no_pin: bool,
-    /// Use the survivors although they are a majority, or although a group is lost on all of them.
+    /// Use the survivors although they are a majority, or although they all lack a group or rows.
     /// With --group: use the archive although a replica has survived, or begin without logs if
     /// there is neither
     #[arg(long, requires = "replicas")]

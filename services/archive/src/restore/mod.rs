@@ -8,6 +8,7 @@
 //! | `point`, `archived` | which round of the archive to restore, and its logs |
 //! | `parts`, `history` | where each part of a log comes from, also in other chains |
 //! | `damage`, `placeholders` | what is lost, and what stands in for it |
+//! | `absent` | the logs and rows that the source never got |
 //! | `pin`, `reads` | keeps the chains from being deleted; resumes archive reads |
 //! | `survivors`, `choice` | what salvaged nodes have, and the source of each group |
 //! | `target`, `names`, `fit` | the cluster that is written to, and the logs' names in it |
@@ -22,6 +23,7 @@
 //! | `write`, `packer` | the order of the writes, and their requests |
 //! | `show`, `json`, `commands` | the plan and the result, for people and programs |
 
+mod absent;
 mod archived;
 mod args;
 mod choice;
@@ -146,6 +148,7 @@ impl Run<'_> {
             if !args.skip_damaged {
                 damage::refuse_losses(&plan).await?;
             }
+            absent::refuse(&plan, args)?;
             let writes = !plan.is_repeated || args.principals;
             let is_new_plan = match has_met_damage {
                 true => args.skip_damaged,

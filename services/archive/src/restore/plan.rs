@@ -286,15 +286,6 @@ impl Plan {
             notes.push(quorate_kit::target::qualify(note));
         }
         logs.iter_mut().for_each(|log| log.lacks_rows &= log.needs_rows());
-        let lacking = logs.iter().filter(|log| log.lacks_rows);
-        let lacking: Vec<&String> = lacking.map(|log| &log.name).collect();
-        if !lacking.is_empty() {
-            notes.push(format!(
-                "rows whose records were trimmed may be missing in {}: the source doesn't have them \
-                 for this point. Another --at may have all, without --exact",
-                names::some_of(&lacking)
-            ));
-        }
         let overdue_scheduled = schedules::overdue(&logs, archived.as_ref(), &mut notes).await;
         let (resumed, resume_retention) = (earlier.is_some(), args.resume_retention);
         Ok(Self {

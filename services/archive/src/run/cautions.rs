@@ -56,14 +56,31 @@ pub fn exclusions(
     Ok(excluded)
 }
 
-pub fn warn_of_unmatched(args: &RunArgs, present: &Changes, output: Output) {
-    if !present.missing.selected_by(&args.logs).is_empty() {
-        return;
+/// Refuses to begin an archive with a mistyped pattern in one run, because `--logs` can't be changed
+/// afterwards. A service may start before its logs exist, and `archive status` reports its patterns.
+pub fn refuse_unmatched(args: &RunArgs, present: &Changes) -> Result<(), Failure> {
+    match unmatched(&args.logs, args, present).filter(|_| args.once) {
+        Some(patterns) => {
+            Err(Failure::refused(format!("no log matches --logs {patterns}; nothing was archived"))
+                .advise("check the spelling with quorate log list, or create the log first"))
+        }
+        None => Ok(()),
     }
-    let names: Vec<&str> = present.logs.iter().map(|log| log.name.as_str()).collect();
+}
+
+pub fn warn_of_unmatched(args: &RunArgs, present: &Changes, output: Output) {
     for (option, patterns) in [("--logs", &args.logs), ("--exclude", &args.exclude)] {
-        if let Some(unmatched) = coverage::unmatched(patterns, &names) {
+        if let Some(unmatched) = unmatched(patterns, args, present) {
             warn(output, &format!("no log matches {option} {unmatched}; check the spelling"));
         }
     }
+}
+
+/// Names the patterns without a match, unless a missing group may have their logs.
+fn unmatched(patterns: &[String], args: &RunArgs, present: &Changes) -> Option<String> {
+    if !present.missing.selected_by(&args.logs).is_empty() {
+        return None;
+    }
+    let names: Vec<&str> = present.logs.iter().map(|log| log.name.as_str()).collect();
+    coverage::unmatched(patterns, &names)
 }

@@ -15,7 +15,7 @@ use super::{
     report::Reporter,
     rounds::{Rounds, counted},
     scrub::{self, Scrub},
-    upkeep,
+    shortfalls, upkeep,
 };
 use crate::chains;
 
@@ -58,7 +58,11 @@ pub async fn run(archiver: &Archiver, mut watcher: Watcher) -> Result<Exit, Fail
         warn(archiver.output, "the new copy is damaged; check the store");
         return Ok(Exit::Differs);
     }
-    archiver.partial_failure().map_or(Ok(Exit::Ok), Err)
+    if let Some(failure) = archiver.partial_failure() {
+        return Err(failure);
+    }
+    shortfalls::check_protection(&archiver.service)?;
+    Ok(Exit::Ok)
 }
 
 async fn work(archiver: &Archiver) -> Result<(), Problem> {

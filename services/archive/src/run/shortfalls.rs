@@ -81,6 +81,22 @@ impl Duty {
     }
 }
 
+/// Fails a run with `--once` that leaves records or principals unprotected. It is not among the
+/// services of `quorate status`, so only its exit code can report that.
+pub fn check_protection(service: &Service) -> Result<(), Failure> {
+    let duties = [(Duty::Holds, "--hold-bytes 0"), (Duty::Principals, "--no-principals")];
+    let unmet: Vec<_> = duties
+        .into_iter()
+        .filter_map(|(duty, waiver)| Some((service.shortfall(duty.kind())?, waiver)))
+        .collect();
+    let Some((first, _)) = unmet.first() else { return Ok(()) };
+    let problems: Vec<&str> = unmet.iter().map(|(it, _)| it.problem.as_str()).collect();
+    let waivers: Vec<&str> = unmet.iter().map(|(_, waiver)| *waiver).collect();
+    let what = format!("the round is stored, but the backup falls short. {}", problems.join(" "));
+    let advice = format!("{} To accept the shortfall, add {}", first.action, waivers.join(" "));
+    Err(Failure::refused(what).advise(advice))
+}
+
 fn lacks_permission(problem: &Problem) -> bool {
     match problem {
         Problem::Cluster(error) => error.kind() == ErrorKind::NotAllowed,

@@ -99,7 +99,10 @@ pub async fn start(
     clock.check(&client, &args.logs, output).await;
     let others = match &existing {
         Some(_) => None,
-        None => Some(Earlier::check(&client, args, store).await?),
+        None => {
+            cautions::refuse_unmatched(args, &present)?;
+            Some(Earlier::check(&client, args, store).await?)
+        }
     };
     let cluster = exports.cluster();
     let initial_groups = cluster.groups.saturating_sub(cluster.splits);

@@ -30,6 +30,12 @@ impl Service {
         self.shortfalls().lock().remove(kind);
     }
 
+    /// The shortfall of this kind, if one is reported.
+    #[must_use]
+    pub fn shortfall(&self, kind: &str) -> Option<Shortfall> {
+        self.shortfalls().lock().get(kind).cloned()
+    }
+
     /// Lists the service under `name` at the sites in `global`, until the process exits. The reports
     /// have a client of their own, so that they never queue behind the service's work.
     pub fn announce(&self, global: &Global, name: &str) {

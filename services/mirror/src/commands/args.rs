@@ -212,7 +212,7 @@ pub(super) struct DeleteArgs {
     /// Keep the copies as ordinary, writable logs with new incarnations
     #[arg(long, conflicts_with_all = ["delete_copies", "discard_lost"])]
     pub keep_copies: bool,
-    /// Has no effect: the copies keep their ages
+    /// Keep them even if they are still catching up, and may lack rows or parts of atomic appends
     #[arg(long, requires = "keep_copies")]
     pub skip_checks: bool,
     /// Delete the copies, after checking that the source has their records

@@ -15,6 +15,7 @@ use crate::{Copies, Deleted, Error};
 pub async fn run(args: &DeleteArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let name = &args.link.name;
     let copies = match args {
+        DeleteArgs { keep_copies: true, skip_checks: true, .. } => Copies::KeepUnfinished,
         DeleteArgs { keep_copies: true, .. } => Copies::Keep,
         DeleteArgs { discard_lost: true, .. } => Copies::Discard,
         DeleteArgs { delete_copies: true, .. } => Copies::Delete,
