@@ -24,8 +24,8 @@ use quorate_kit::{output::units, service::ServiceArgs};
     kcat -b localhost:9092 -t orders -P -l orders.txt\n\n\
     A caller that sends 'Authorization: Bearer TOKEN' is authenticated with that token. A Kafka \
     client sends its principal and token with SASL/PLAIN, sends a JWT with SASL/OAUTHBEARER, or \
-    presents a certificate. All other callers use the certificate or token of this command \
-    (--certificate, --token-file, or the profile). The gateway keeps no state: run as many as you \
+    presents a certificate. All other callers are anonymous, so a secured cluster refuses \
+    them. Tokens from other machines need TLS. The gateway keeps no state: run as many as you \
     like. After Ctrl-C, it finishes the requests in progress and exits.")]
 pub struct GatewayArgs {
     #[command(flatten)]

@@ -1,6 +1,5 @@
 //! `quorate gateway`: starts the front ends for HTTP and for Kafka's protocol.
 
-use quorate_kafka::Access;
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -36,13 +35,9 @@ async fn serve(
         )
         .advise("add --listen ADDRESS, or use --kafka-certificate for Kafka's clients"));
     }
-    quorate_gateway::check_exposure(address, &args.http, global)?;
     let service = runtime.service(ServiceKind::Kafka);
-    let access = Access {
-        require_token: args.http.require_token,
-        share_credentials: args.http.share_credentials,
-    };
-    let kafka = quorate_kafka::run(address, &args.kafka, access, global, output, service);
+    let admission = args.http.admission;
+    let kafka = quorate_kafka::run(address, &args.kafka, admission, global, output, service);
     match args.http.listen {
         // Kafka's options are checked first, so that no port opens if they are refused.
         Some(_) => tokio::try_join!(kafka, http()).map(drop),

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, path::PathBuf};
 
 use clap::Args;
+use quorate_kit::service::Admission;
 
 use super::origins::{self, Origin};
 
@@ -26,12 +27,8 @@ pub struct GatewayArgs {
     #[allow(rustdoc::bare_urls, reason = "this is a help text")]
     #[arg(long = "allow-origin", value_name = "ORIGIN", value_parser = origins::parse)]
     pub allowed_origins: Vec<Origin>,
-    /// Refuse callers without a token of their own (Kafka clients: a token or a certificate)
-    #[arg(long)]
-    pub require_token: bool,
-    /// Let callers on other machines use the certificate or token of this command
-    #[arg(long, conflicts_with = "require_token")]
-    pub share_credentials: bool,
+    #[command(flatten)]
+    pub admission: Admission,
 }
 
 impl GatewayArgs {

@@ -1,8 +1,10 @@
-//! As whom the gateway calls the cluster: with the caller's token, or else with its own credentials.
+//! As whom the gateway calls the cluster: with the caller's token, or else anonymously. It lends its own
+//! credentials only with `--share-credentials`.
 
 use std::{
     cmp::Reverse,
     collections::{HashMap, HashSet},
+    net::IpAddr,
     str::FromStr,
     sync::Arc,
     time::{Duration, Instant},
@@ -15,6 +17,7 @@ use quorate_kit::{
     exit::Failure,
     options::Global,
     sdk::{self, TokenClients},
+    service::Admission,
 };
 use quorate_proto::v1::ErrorKind;
 
@@ -94,8 +97,9 @@ fn evict(known: &mut HashMap<[u8; 32], Known>, principal: &str, now: Instant) {
 }
 
 pub struct Callers {
+    admission: Admission,
     /// For callers without a token; `None` if they are refused.
-    own: Option<Arc<Caller>>,
+    without_token: Option<Arc<Caller>>,
     tokens: TokenClients,
     /// A client without credentials, and when the cluster last refused it.
     anonymous: (Client, Mutex<Option<Instant>>),
@@ -104,15 +108,39 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// For the cluster in the global options.
+    /// For the cluster in the global options. Callers without a token get the credentials in them.
     ///
     /// # Errors
     /// An address or a file is invalid.
-    pub fn new(global: &Global, require_token: bool) -> Result<Self, Failure> {
-        let own = (!require_token).then(|| sdk::client(global)).transpose()?;
-        let own = own.map(|client| Caller::new(client, None));
-        let anonymous = (sdk::builder(&global.without_credentials()).build()?, Mutex::default());
-        Ok(Self { own, tokens: TokenClients::new(global), anonymous, known: Mutex::default() })
+    pub fn new(global: &Global, admission: Admission) -> Result<Self, Failure> {
+        let client = (!admission.require_token).then(|| sdk::client(global)).transpose()?;
+        Ok(Self {
+            admission,
+            without_token: client.map(|client| Caller::new(client, None)),
+            tokens: TokenClients::new(global),
+            anonymous: (sdk::builder(&global.without_credentials()).build()?, Mutex::default()),
+            known: Mutex::default(),
+        })
+    }
+
+    /// Has to precede any use of the request's token.
+    ///
+    /// # Errors
+    /// The request has brought credentials from another machine in plaintext.
+    pub fn check_transport(
+        &self,
+        headers: &HeaderMap,
+        peer: IpAddr,
+        has_tls: bool,
+    ) -> Result<(), Problem> {
+        let has_token = headers.contains_key(header::AUTHORIZATION);
+        if !has_token || self.admission.accepts_tokens(peer, has_tls) {
+            return Ok(());
+        }
+        Err(Problem::of(ErrorKind::NotAuthenticated, "tokens from other machines need TLS").advise(
+            "replace this token, and start the gateway with --http-certificate, or with \
+             --allow-plaintext-tokens if a proxy terminates TLS",
+        ))
     }
 
     /// Whether the cluster refuses unknown callers. Otherwise a made-up token would pass.
@@ -143,7 +171,7 @@ impl Callers {
         let refused = |message: &str| Problem::of(ErrorKind::NotAuthenticated, message);
         let Some(shown) = headers.get(header::AUTHORIZATION) else {
             let missing = "this gateway accepts only callers that send a token";
-            return self.own.clone().ok_or_else(|| refused(missing));
+            return self.without_token.clone().ok_or_else(|| refused(missing));
         };
         let shown = shown.to_str().unwrap_or_default();
         let token = match shown.split_once(' ') {
@@ -178,7 +206,8 @@ impl Callers {
     /// Delivers what is still to be appended.
     pub async fn close(&self) {
         let known = std::mem::take(&mut *self.known.lock());
-        let callers = known.into_values().map(|entry| entry.caller).chain(self.own.clone());
+        let callers =
+            known.into_values().map(|entry| entry.caller).chain(self.without_token.clone());
         let closing = callers.map(|caller| async move { caller.client.close().await });
         futures::future::join_all(closing).await;
     }
@@ -187,6 +216,25 @@ impl Callers {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_token_from_another_machine_is_refused_without_tls() {
+        let global = <Cli as clap::Parser>::parse_from(["gateway"]).global;
+        let callers = Callers::new(&global, Admission::default()).unwrap();
+        let token = HeaderMap::from_iter([(header::AUTHORIZATION, "Bearer x".parse().unwrap())]);
+        let elsewhere = IpAddr::from([192, 0, 2, 1]);
+        let refusal = callers.check_transport(&token, elsewhere, false).unwrap_err();
+        assert_eq!(refusal.answer().status(), 401);
+        callers.check_transport(&token, elsewhere, true).unwrap();
+        callers.check_transport(&token, IpAddr::from([127, 0, 0, 1]), false).unwrap();
+        callers.check_transport(&HeaderMap::new(), elsewhere, false).unwrap();
+    }
+
+    #[derive(clap::Parser)]
+    struct Cli {
+        #[command(flatten)]
+        global: Global,
+    }
 
     #[test]
     fn the_newest_callers_are_kept_within_the_limits_on_tokens_principals_and_idle_time() {

@@ -54,7 +54,7 @@ mod topics;
 mod upload;
 
 use std::{
-    net::SocketAddr,
+    net::{IpAddr, SocketAddr},
     slice,
     sync::Arc,
     time::{Duration, Instant},
@@ -142,8 +142,10 @@ pub fn run<'a>(
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
         let address = args.address();
-        check_exposure(address, args, global)?;
-        let used = if args.require_token { global.without_credentials() } else { global.clone() };
+        check_tokens_can_arrive(args)?;
+        let admission = args.admission;
+        let used =
+            if admission.share_credentials { global.clone() } else { global.without_credentials() };
         let starting = async {
             service.wait_for_credentials(&used, Site::Own).await;
             service.watch_cluster(&used, Site::Own);
@@ -155,7 +157,7 @@ pub fn run<'a>(
         };
         let app = Arc::new(App {
             service: service.clone(),
-            callers: Callers::new(global, args.require_token)?,
+            callers: Callers::new(&used, admission)?,
             origins: Origins {
                 allowed: args.allowed_origins.clone(),
                 certificate: certificate.clone(),
@@ -207,26 +209,16 @@ fn credentials(global: &Global) -> Option<String> {
     })
 }
 
-/// Anyone who can reach the gateway could use its credentials. On this machine that is usually the user
-/// who started it.
-///
-/// # Errors
-/// Other machines could use them at `address`, and no option says that this is intended.
-pub fn check_exposure(
-    address: SocketAddr,
-    args: &GatewayArgs,
-    global: &Global,
-) -> Result<(), Failure> {
-    let deliberate = args.require_token || args.share_credentials;
-    match credentials(global) {
-        Some(own) if !address.ip().is_loopback() && !deliberate => Err(Failure::usage(format!(
-            "anyone who can reach {address} could use {own}"
-        ))
-        .advise(
-            "add --require-token, so that callers need tokens of their own, or --share-credentials to allow it",
-        )),
-        _ => Ok(()),
+/// Refuses a port for other machines that would demand a token from them, and then reject it.
+fn check_tokens_can_arrive(args: &GatewayArgs) -> Result<(), Failure> {
+    let address = args.address();
+    let has_tls = args.http_certificate.is_some();
+    if !args.admission.require_token || args.admission.accepts_tokens(address.ip(), has_tls) {
+        return Ok(());
     }
+    Err(Failure::usage(format!("tokens would cross the network to {address} in plaintext")).advise(
+        "add --http-certificate and --http-key, or --allow-plaintext-tokens if a proxy terminates TLS",
+    ))
 }
 
 fn announce(
@@ -237,10 +229,13 @@ fn announce(
 ) -> Result<(), Failure> {
     let scheme = if args.http_certificate.is_some() { "https" } else { "http" };
     let address = format!("{scheme}://{address}");
-    let without_token = match (args.require_token, credentials(global)) {
+    let shared = credentials(global).filter(|_| args.admission.share_credentials);
+    let without_token = match (args.admission.require_token, shared) {
         (true, _) => "callers without a token are refused".to_owned(),
         (false, Some(own)) => format!("callers without a token use {own}"),
-        (false, None) => "callers without a token are anonymous".to_owned(),
+        (false, None) => {
+            "callers without a token are anonymous, so a secured cluster refuses them".to_owned()
+        }
     };
     output.note(&without_token);
     output
@@ -248,7 +243,7 @@ fn announce(
 }
 
 impl App {
-    async fn answer(&self, request: Request<Body>) -> Response {
+    async fn answer(&self, request: Request<Body>, peer: IpAddr) -> Response {
         let (parts, body) = request.into_parts();
         if let Some(probe) = Probe::of(&parts.method, parts.uri.path()) {
             return probe.answer(slice::from_ref(&self.service)).map(Body::from);
@@ -260,7 +255,7 @@ impl App {
             Found::OtherMethods(_) | Found::Nothing => None,
         };
         let mut upload = Upload::new(body, &parts.headers, self.budget.clone());
-        let (mut answer, for_page) = match self.admit(&parts, operation).await {
+        let (mut answer, for_page) = match self.admit(&parts, operation, peer).await {
             Err(problem) => (self.refuse(problem), HeaderMap::new()),
             Ok(for_page) if origins::is_preflight(&parts.method, &parts.headers) => {
                 (answers::no_content(), for_page)
@@ -290,7 +285,9 @@ impl App {
         &self,
         parts: &Parts,
         operation: Option<&Operation>,
+        peer: IpAddr,
     ) -> Result<HeaderMap, Problem> {
+        self.callers.check_transport(&parts.headers, peer, self.certificate.is_some())?;
         let for_page = self.origins.check(&parts.headers)?;
         let Err(refusal) = self.origins.check_name(&parts.method, &parts.headers) else {
             return Ok(for_page);
@@ -303,7 +300,7 @@ impl App {
         }
         // Lets the console ask for a token.
         if !has_token {
-            self.callers.of(&parts.headers).await?;
+            self.callers.of(&parts.headers).await?.authenticate().await?;
         }
         Err(refusal)
     }
@@ -349,25 +346,21 @@ mod tests {
     #[derive(clap::Parser)]
     struct Cli {
         #[command(flatten)]
-        global: Global,
-        #[command(flatten)]
         args: GatewayArgs,
     }
 
     #[test]
-    fn nobody_lends_credentials_to_other_machines_by_accident() {
+    fn a_port_that_demands_tokens_from_other_machines_needs_tls() {
         for (options, starts) in [
-            ("--token-file t", true),
-            ("--token-file t --listen [::1]:7180", true),
+            ("--require-token", true),
             ("--listen 0.0.0.0:7180", true),
-            ("--listen 0.0.0.0:7180 --token-file t", false),
-            ("--listen [::]:7180 --certificate c --key k", false),
-            ("--listen 10.0.0.1:7180 --token-file t --require-token", true),
-            ("--listen 10.0.0.1:7180 --token-file t --share-credentials", true),
+            ("--listen 0.0.0.0:7180 --require-token", false),
+            ("--listen [::]:7180 --require-token --http-certificate c --http-key k", true),
+            ("--listen 10.0.0.1:7180 --require-token --allow-plaintext-tokens", true),
         ] {
             let line = format!("gateway {options}");
             let cli = Cli::try_parse_from(line.split_whitespace()).expect("a valid line");
-            let checked = check_exposure(cli.args.address(), &cli.args, &cli.global);
+            let checked = check_tokens_can_arrive(&cli.args);
             assert_eq!(checked.is_ok(), starts, "{line}: {checked:?}");
         }
     }

@@ -23,25 +23,26 @@ pub const MAX_HEADER_BYTES: usize = 32 << 10;
 pub async fn connection(stream: TcpStream, peer: SocketAddr, app: Arc<App>) {
     let mut stopping = app.stopping.subscribe();
     let Some(certificate) = app.certificate.clone() else {
-        return serve(stream, app, stopping).await;
+        return serve(stream, peer, app, stopping).await;
     };
     let accepted = tokio::select! {
         accepted = tls::accept(stream, peer, &certificate, &app.service) => accepted,
         _ = stopping.wait_for(|stopping| *stopping) => None,
     };
     if let Some(stream) = accepted {
-        serve(stream, app, stopping).await;
+        serve(stream, peer, app, stopping).await;
     }
 }
 
 async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
+    peer: SocketAddr,
     app: Arc<App>,
     mut stopping: watch::Receiver<bool>,
 ) {
     let service = service_fn(move |request: Request<Incoming>| {
         let app = app.clone();
-        async move { Ok::<_, Infallible>(app.answer(request.map(Body::new)).await) }
+        async move { Ok::<_, Infallible>(app.answer(request.map(Body::new), peer.ip()).await) }
     });
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEADERS_WITHIN);

@@ -43,4 +43,4 @@ mod topics;
 mod transactions;
 mod wire;
 
-pub use self::{args::KafkaArgs, listeners::Access, metrics::table::METRICS, server::run};
+pub use self::{args::KafkaArgs, metrics::table::METRICS, server::run};

@@ -10,7 +10,7 @@ use quorate_kit::{
     options::Global,
     output::Output,
     sdk,
-    service::{Service, Site},
+    service::{Admission, Service, Site},
 };
 use serde_json::json;
 use tokio::{
@@ -25,7 +25,7 @@ use crate::{
     call::Gateway,
     connection::{self, Peer, Shared},
     groups, lag,
-    listeners::{self, Access, Listener, LoginRule, Reserved, clients_of},
+    listeners::{self, Listener, LoginRule, Reserved, clients_of},
     metrics::Traffic,
     security::{Callers, Exclusive, keep_exclusive_names},
     sites::sort_endpoints,
@@ -49,13 +49,13 @@ const GRACE: Duration = Duration::from_secs(2);
 pub fn run<'a>(
     address: SocketAddr,
     args: &'a KafkaArgs,
-    access: Access,
+    admission: Admission,
     global: &'a Global,
     output: Output,
     service: Service,
 ) -> LocalBoxFuture<'a, Result<(), Failure>> {
     Box::pin(async move {
-        let planned = listeners::plan(address, args, access, global)?;
+        let planned = listeners::plan(address, args, admission, global)?;
         let reserved = planned.into_iter().map(Reserved::bind).collect::<Result<Vec<_>, _>>()?;
         let starting = async {
             service.wait_for_credentials(global, Site::Own).await;
@@ -142,10 +142,13 @@ fn announce(
         let clients = clients_of(listener.name.as_deref());
         output.note(&match (listener.login, own) {
             (LoginRule::Certificate, _) => format!("{clients} need a certificate"),
-            (LoginRule::Required, _) => format!("{clients} need a token or a certificate"),
             (LoginRule::Optional, "") => format!("{clients} without a token are anonymous"),
-            (LoginRule::Optional, own) => {
+            (LoginRule::Optional, own) if listener.admission.share_credentials => {
                 format!("{clients} without a token or a certificate act as {own}")
+            }
+            // Only a secured cluster names the gateway's principal.
+            (LoginRule::Required | LoginRule::Optional, _) => {
+                format!("{clients} need a token or a certificate")
             }
         });
         let address = listener.bound.to_string();

@@ -22,6 +22,7 @@ const KAFKA_OPTIONS: &str = "QUORATE_KAFKA_OPTIONS";
 const LOCATION: &str = "QUORATE_ARCHIVE_TO";
 const TRANSACTIONS: &str = "--kafka-transactions";
 const REQUIRE_TOKEN: &str = "--require-token";
+const SHARE_CREDENTIALS: &str = "--share-credentials";
 
 const KAFKA_PORT: u16 = 9092;
 const CONSOLE_PORT: u16 = 7180;
@@ -102,10 +103,10 @@ fn has_option(options: &str, option: &str) -> bool {
 }
 
 fn gateway(services: &Services, settings: Settings) -> Result<Unit, Failed> {
-    if settings.own(HTTP_OPTIONS).is_some_and(|own| !has_option(own, REQUIRE_TOKEN)) {
+    if settings.own(HTTP_OPTIONS).is_some_and(|own| has_option(own, SHARE_CREDENTIALS)) {
         return Err(Failed::wrong(format!(
-            "{}: add {REQUIRE_TOKEN} to {HTTP_OPTIONS}. Without it, callers that have no credentials \
-             would act with the gateway's certificate",
+            "{}: remove {SHARE_CREDENTIALS} from {HTTP_OPTIONS}. With it, callers that have no \
+             credentials would act with the gateway's certificate",
             settings.path().display()
         )));
     }

@@ -126,8 +126,9 @@ fn the_operators_settings_are_kept_and_reported() {
 #[test]
 fn a_gateway_that_lends_its_credentials_gets_no_certificate() {
     let machine = Machine::new();
-    machine.append(GATEWAY, "QUORATE_GATEWAY_OPTIONS='--listen 127.0.0.1:7180'\n");
-    assert!(machine.refusal("kafka").contains("add --require-token"));
+    machine
+        .append(GATEWAY, "QUORATE_GATEWAY_OPTIONS='--listen 127.0.0.1:7180 --share-credentials'\n");
+    assert!(machine.refusal("kafka").contains("remove --share-credentials"));
 }
 
 #[test]

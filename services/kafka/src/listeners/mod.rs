@@ -13,11 +13,14 @@ mod plan;
 
 use std::{io, net::SocketAddr};
 
-use quorate_kit::{exit::Failure, listen, sdk, service::Service};
+use quorate_kit::{
+    exit::Failure,
+    listen, sdk,
+    service::{Admission, Service},
+};
 use serde::{Deserialize, Serialize};
 use tokio::net::{TcpListener, TcpSocket};
 
-pub use self::plan::Access;
 pub(crate) use self::{
     named::NamedListener,
     plan::{Planned, plan},
@@ -32,7 +35,7 @@ pub(crate) const MAX_NAME_BYTES: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum LoginRule {
-    /// Nothing. Without credentials of its own, it acts with the gateway's.
+    /// Nothing. Without credentials it is anonymous, unless the listener shares the gateway's.
     Optional,
     /// A token or a certificate.
     Required,
@@ -46,6 +49,8 @@ pub(crate) struct Listener {
     pub bound: SocketAddr,
     pub advertised: Address,
     pub login: LoginRule,
+    /// The gateway's options, as they apply to this listener.
+    pub admission: Admission,
     pub tls: Option<Tls>,
 }
 
@@ -99,13 +104,14 @@ impl Reserved {
 
     /// Reads the listener's certificate, if it has one.
     pub async fn open(&self, service: &Service) -> Result<Listener, Failure> {
-        let Planned { name, login, files, .. } = self.planned.clone();
+        let Planned { name, login, admission, files, .. } = self.planned.clone();
         let host = &self.advertised.host;
         let tls = match files {
             Some(files) => Some(Tls::open(files, name.as_deref(), host, login, service).await?),
             None => None,
         };
-        Ok(Listener { name, bound: self.bound, advertised: self.advertised.clone(), login, tls })
+        let advertised = self.advertised.clone();
+        Ok(Listener { name, bound: self.bound, advertised, login, admission, tls })
     }
 
     pub fn listen(self) -> Result<TcpListener, Failure> {

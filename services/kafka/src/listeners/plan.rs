@@ -3,20 +3,11 @@
 
 use std::{net::SocketAddr, path::PathBuf};
 
-use quorate_kit::{exit::Failure, options::Global};
+use quorate_kit::{exit::Failure, options::Global, service::Admission};
 use quorate_tls::material::Files;
 
-use super::{LoginRule, MAX_NAMED_LISTENERS, NamedListener};
+use super::{LoginRule, MAX_NAMED_LISTENERS};
 use crate::{args::KafkaArgs, brokers::Address};
-
-/// The gateway's options about callers without credentials.
-#[derive(Clone, Copy, Debug)]
-pub struct Access {
-    /// They are refused.
-    pub require_token: bool,
-    /// Those on other machines may use the gateway's credentials.
-    pub share_credentials: bool,
-}
 
 /// A listener whose options are complete and safe.
 #[derive(Clone, Debug)]
@@ -27,15 +18,27 @@ pub(crate) struct Planned {
     /// `None`: the address that is bound.
     pub advertise: Option<Address>,
     pub login: LoginRule,
+    /// The gateway's options, as they apply to this listener.
+    pub admission: Admission,
     /// `None` without TLS.
     pub files: Option<Files>,
+}
+
+impl Planned {
+    /// How messages name it.
+    fn description(&self) -> String {
+        match &self.name {
+            Some(name) => format!("the listener {name}"),
+            None => "--kafka".to_owned(),
+        }
+    }
 }
 
 /// All listeners. The first is the default one, at `address`.
 pub(crate) fn plan(
     address: SocketAddr,
     args: &KafkaArgs,
-    access: Access,
+    admission: Admission,
     global: &Global,
 ) -> Result<Vec<Planned>, Failure> {
     if args.kafka_listeners.len() > MAX_NAMED_LISTENERS {
@@ -47,23 +50,29 @@ pub(crate) fn plan(
         name: None,
         bind: address,
         advertise: args.advertise.clone(),
-        login: if access.require_token { LoginRule::Required } else { LoginRule::Optional },
+        login: if admission.require_token { LoginRule::Required } else { LoginRule::Optional },
+        admission,
         files: certificate.map(|own| files(own, None, "--kafka-ca", args, global)).transpose()?,
     };
+    check_security(&default, global)?;
     let mut all = vec![default.clone()];
     for named in &args.kafka_listeners {
         let files = match named.certificate.clone() {
             Some(own) => Some(files(own, named.ca.clone(), "ca=FILE", args, global)?),
             None => default.files.clone().filter(|_| !named.is_tls_off),
         };
+        // The option alone may have been meant for the network of the default listener.
+        let share_credentials =
+            admission.share_credentials && named.login == Some(LoginRule::Optional);
         let planned = Planned {
             name: Some(named.name.clone()),
             bind: named.bind,
             advertise: named.advertise.clone(),
             login: named.login.unwrap_or(default.login),
+            admission: Admission { share_credentials, ..admission },
             files,
         };
-        check_security(named, &planned, access, global)?;
+        check_security(&planned, global)?;
         all.iter().try_for_each(|earlier| check_distinct(earlier, &planned, &named.name))?;
         all.push(planned);
     }
@@ -92,56 +101,38 @@ fn files(
     Ok(Files { own: Some(own), authorities, client_authorities, revoked })
 }
 
-fn check_security(
-    named: &NamedListener,
-    planned: &Planned,
-    access: Access,
-    global: &Global,
-) -> Result<(), Failure> {
-    let NamedListener { name, bind, .. } = named;
-    let is_exposed = !bind.ip().is_loopback();
+fn check_security(planned: &Planned, global: &Global) -> Result<(), Failure> {
+    let Planned { bind, admission, .. } = planned;
     let has_tls = planned.files.is_some();
-    let has_credentials = global.token_file.is_some() || global.certificate.is_some();
-    // The flag alone may have been meant for the network of the default listener.
-    let is_sharing_meant = access.share_credentials && named.login.is_some();
-    let give_tls = "give it certificate=FILE,key=FILE, or let it inherit --kafka-certificate";
     let (problem, advice) = match planned.login {
-        LoginRule::Optional if access.require_token => (
-            "has login=optional, but --require-token applies to all listeners".to_owned(),
+        LoginRule::Optional if admission.require_token => (
+            "has login=optional, but --require-token applies to all listeners",
             "leave out --require-token, and give login=required to the listeners that need it",
         ),
-        LoginRule::Optional if is_exposed && has_credentials && !is_sharing_meant => (
-            format!("would let anyone who can reach {bind} use the gateway's credentials"),
-            "give it login=required, or allow that with both login=optional and --share-credentials",
+        LoginRule::Required if !admission.accepts_tokens(bind.ip(), has_tls) => (
+            "needs a login but has no TLS, so tokens would cross the network in plaintext",
+            "give it a certificate, such as --kafka-certificate, or add --allow-plaintext-tokens \
+             if a proxy terminates TLS",
         ),
-        LoginRule::Required if is_exposed && !has_tls => (
-            "needs a login but has no TLS, so tokens would cross the network in plaintext"
-                .to_owned(),
-            give_tls,
+        LoginRule::Certificate if !has_tls => (
+            "has login=certificate, which needs TLS",
+            "give it certificate=FILE,key=FILE, or let it inherit --kafka-certificate",
         ),
-        LoginRule::Certificate if !has_tls => {
-            ("has login=certificate, which needs TLS".to_owned(), give_tls)
-        }
         LoginRule::Certificate if global.ca.is_none() => (
-            "has login=certificate, but the authority of the clients' certificates is not known"
-                .to_owned(),
+            "has login=certificate, but the authority of the clients' certificates is not known",
             "name the cluster's authority with --ca",
         ),
         _ => return Ok(()),
     };
-    Err(Failure::usage(format!("the listener {name} {problem}")).advise(advice))
+    Err(Failure::usage(format!("{} {problem}", planned.description())).advise(advice))
 }
 
 /// Two listeners may advertise the same address, because a name can lead to another port in each network.
 fn check_distinct(earlier: &Planned, later: &Planned, name: &str) -> Result<(), Failure> {
-    let other = match &earlier.name {
-        Some(other) => format!("the listener {other}"),
-        None => "--kafka".to_owned(),
-    };
     let problem = if earlier.name == later.name {
         "is given twice".to_owned()
     } else if overlap(earlier.bind, later.bind) {
-        format!("needs another port than {other}")
+        format!("needs another port than {}", earlier.description())
     } else {
         return Ok(());
     };
@@ -171,10 +162,8 @@ mod tests {
         global: Global,
         #[command(flatten)]
         args: KafkaArgs,
-        #[arg(long)]
-        require_token: bool,
-        #[arg(long)]
-        share_credentials: bool,
+        #[command(flatten)]
+        admission: Admission,
     }
 
     /// `TLS` stands for the default listener's certificate, and `+` for `--kafka-listener`.
@@ -183,9 +172,22 @@ mod tests {
         let line = format!("gateway --kafka 127.0.0.1:9092 {options}");
         let line = line.replace('+', "--kafka-listener=");
         let cli = Cli::try_parse_from(line.split_whitespace()).expect("a valid line");
-        let Cli { global, args, require_token, share_credentials } = cli;
-        let access = Access { require_token, share_credentials };
-        plan(args.address.expect("it is given"), &args, access, &global)
+        let Cli { global, args, admission } = cli;
+        plan(args.address.expect("it is given"), &args, admission, &global)
+    }
+
+    #[test]
+    fn a_listener_lends_the_gateways_credentials_only_if_its_options_say_so() {
+        for (options, lends) in [
+            ("+a=127.0.0.1:1", [false, false]),
+            ("+a=127.0.0.1:1,login=optional", [false, false]),
+            ("--share-credentials +a=127.0.0.1:1", [true, false]),
+            ("--share-credentials +a=0.0.0.0:1,login=optional", [true, true]),
+        ] {
+            let all = planned(&format!("--token-file t {options}")).expect(options);
+            let found: Vec<bool> = all.iter().map(|it| it.admission.share_credentials).collect();
+            assert_eq!(found, lends, "{options}");
+        }
     }
 
     #[test]
@@ -201,6 +203,7 @@ mod tests {
             ("TLS --require-token +a=0.0.0.0:1,login=certificate", Certificate, Some("default")),
             ("TLS +a=0.0.0.0:1,certificate=own,key=k", Optional, Some("own")),
             ("+a=0.0.0.0:1,login=required,certificate=own,key=k,ca=c", Required, Some("own")),
+            ("--require-token --allow-plaintext-tokens +a=0.0.0.0:1", Required, None),
             ("+a=127.0.0.2:9092", Optional, None),
             ("--advertise gateway:9092 +a=0.0.0.0:1,advertise=gateway:9092", Optional, None),
         ] {
@@ -224,9 +227,6 @@ mod tests {
         let nine: String = (1..=9).map(|n| format!("+a{n}=127.0.0.1:{n} ")).collect();
         for (options, reason) in [
             ("--require-token +a=127.0.0.1:1,login=optional", "applies to all listeners"),
-            ("--token-file t +a=0.0.0.0:1", "use the gateway's credentials"),
-            ("--token-file t +a=[::]:1,login=optional", "use the gateway's credentials"),
-            ("--token-file t --share-credentials +a=10.0.0.1:1", "use the gateway's credentials"),
             ("--require-token +a=0.0.0.0:1", "in plaintext"),
             ("TLS --require-token +a=0.0.0.0:1,tls=off", "in plaintext"),
             ("--ca ca +a=127.0.0.1:1,login=certificate", "needs TLS"),

@@ -52,6 +52,8 @@ impl Certified {
 }
 
 pub(super) enum Credentials {
+    /// None, so a secured cluster refuses the client.
+    Anonymous,
     /// The gateway's.
     Own,
     Token(AccessToken),
@@ -60,6 +62,7 @@ pub(super) enum Credentials {
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 enum Key {
+    Anonymous,
     Own,
     Token([u8; 32]),
     Certified(Certified),
@@ -189,6 +192,7 @@ impl Callers {
     /// `principal` is `None` until the cluster has named it.
     fn builder(&self, credentials: &Credentials, principal: Option<&str>) -> ClientBuilder {
         match (credentials, principal) {
+            (Credentials::Anonymous, _) => self.tokens.anonymous(),
             (Credentials::Own, _) => sdk::builder(&self.global).share_connections(&self.pool, ""),
             (Credentials::Certified(Certified { principal, certificate }), _) => {
                 sdk::builder(&self.global)
@@ -204,6 +208,7 @@ impl Callers {
     /// Asks the cluster whether the credentials are valid.
     pub(super) async fn log_in(&self, credentials: &Credentials) -> Result<Arc<Login>, Error> {
         let key = match credentials {
+            Credentials::Anonymous => Key::Anonymous,
             Credentials::Own => Key::Own,
             Credentials::Token(token) => Key::Token(token.sha256()),
             Credentials::Certified(certified) => Key::Certified(certified.clone()),

@@ -62,7 +62,9 @@ pub(crate) async fn authenticate(
 ) -> Result<Authenticated, Closed> {
     let without_sasl = match &peer.certified {
         Some(certified) => Some(Credentials::Certified(certified.clone())),
-        None => (peer.listener.login == LoginRule::Optional).then_some(Credentials::Own),
+        None if peer.listener.login != LoginRule::Optional => None,
+        None if peer.listener.admission.share_credentials => Some(Credentials::Own),
+        None => Some(Credentials::Anonymous),
     };
     let (limit, idle) = match without_sasl {
         Some(_) => (MAX_FRAME_BYTES, MAX_IDLE),
@@ -81,23 +83,35 @@ pub(crate) async fn authenticate(
                 return log_in_with_sasl(input, output, &request, peer, shared).await;
             }
             _ => {
-                let missing = "it has neither a certificate nor SASL, and --require-token or its listener demands a login";
-                let traffic = &shared.gateway.traffic;
-                let Some(credentials) = without_sasl else {
-                    traffic.count_failed_login(LoginFailure::Missing);
-                    return Err(Closed::Because(missing.to_owned()));
-                };
-                let login = shared.gateway.callers.log_in(&credentials).await.map_err(|why| {
-                    traffic.count_failed_login(match is_refusal(&why) {
-                        true => LoginFailure::Refused,
-                        false => LoginFailure::Unchecked,
-                    });
-                    Closed::Because(why.message().to_owned())
-                })?;
+                let login = log_in_without_sasl(without_sasl, shared).await?;
                 return Ok(Authenticated { login, session_end: None, first: Some(frame) });
             }
         }
     }
+}
+
+/// `credentials` is `None` if the listener demands a login.
+async fn log_in_without_sasl(
+    credentials: Option<Credentials>,
+    shared: &Shared,
+) -> Result<Arc<Login>, Closed> {
+    let failed = |failure, why: &str| {
+        shared.gateway.traffic.count_failed_login(failure);
+        Closed::Because(why.to_owned())
+    };
+    let Some(credentials) = credentials else {
+        let why = "it has neither a certificate nor SASL, and --require-token or its listener demands a login";
+        return Err(failed(LoginFailure::Missing, why));
+    };
+    shared.gateway.callers.log_in(&credentials).await.map_err(|error| match credentials {
+        _ if !is_refusal(&error) => failed(LoginFailure::Unchecked, error.message()),
+        Credentials::Anonymous => failed(
+            LoginFailure::Missing,
+            "it has neither a certificate nor SASL, and the cluster is secured; give the client a \
+             token, or lend it the gateway's credentials with --share-credentials",
+        ),
+        _ => failed(LoginFailure::Refused, error.message()),
+    })
 }
 
 /// Answers a SaslHandshake request, and the exchange after it.
@@ -233,7 +247,7 @@ async fn check(
     peer: &Peer,
     shared: &Shared,
 ) -> Result<Result<Arc<Login>, String>, Closed> {
-    if !peer.encrypted && !peer.address.ip().to_canonical().is_loopback() {
+    if !peer.listener.admission.accepts_tokens(peer.address.ip(), peer.encrypted) {
         return Ok(Err("tokens from other machines need TLS: start the gateway with \
                        --kafka-certificate, and replace this token"
             .to_owned()));

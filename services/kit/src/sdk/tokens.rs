@@ -22,6 +22,12 @@ impl TokenClients {
         Self { cluster: global.without_credentials(), pool: ConnectionPool::default() }
     }
 
+    /// The settings of a client for callers without any credentials.
+    #[must_use]
+    pub fn anonymous(&self) -> ClientBuilder {
+        super::builder(&self.cluster).share_connections(&self.pool, "")
+    }
+
     /// The settings of a client that only asks the cluster whose token this is.
     #[must_use]
     pub fn unchecked(&self, token: &AccessToken) -> ClientBuilder {

@@ -6,6 +6,7 @@
 //! | module | holds |
 //! |---|---|
 //! | `args` | the options that all services have |
+//! | `admission` | the gateways' options about callers' credentials |
 //! | `runtime`, `stop` | what a process has once; signals and the graceful stop |
 //! | `handle` | what one service uses: readiness, metrics, lines for the operator, connections |
 //! | `step`, `cause` | work that is repeated, and why it fails |
@@ -17,6 +18,7 @@
 //! | `presence` | the entry on the status page |
 //! | `endpoint` | `/metrics`, `/livez` and `/readyz` |
 
+mod admission;
 mod args;
 mod cause;
 mod certificate;
@@ -35,6 +37,7 @@ mod table;
 mod tests;
 
 pub use self::{
+    admission::Admission,
     args::{LogFormat, ServiceArgs},
     cause::{Cause, Site},
     certificate::{Purpose, ServerCertificate},
