@@ -19,6 +19,8 @@ pub struct Node {
     pub advertise_client: String,
     /// Where other nodes call it.
     pub advertise_peer: String,
+    /// Whether it accepts connections without TLS, although it has certificates or listens beyond loopback.
+    pub allows_plaintext: bool,
 }
 
 impl Node {
@@ -27,7 +29,7 @@ impl Node {
     pub fn on_loopback(id: u64, ports: [u16; 3]) -> Self {
         let [client, peer, http] = ports.map(|port| format!("127.0.0.1:{port}"));
         let (advertise_client, advertise_peer) = (client.clone(), peer.clone());
-        Self { id, client, peer, http, advertise_client, advertise_peer }
+        Self { id, client, peer, http, advertise_client, advertise_peer, allows_plaintext: false }
     }
 
     /// The text of its file. `settings` are further lines: keys of the top level first, then sections.
@@ -91,6 +93,9 @@ impl Node {
                 writeln!(text, "advertise_{key} = \"{advertised}\"").expect("a String takes all");
             }
         }
+        if self.allows_plaintext {
+            text += "plaintext = \"allow\"\n";
+        }
         text
     }
 }
@@ -118,6 +123,7 @@ mod tests {
         let mut nodes =
             [1, 2].map(|id| Node::on_loopback(id, [0, 100, 200].map(|n| 8999 + n + id as u16)));
         nodes[1].advertise_peer = "proxy:1".to_owned();
+        nodes[1].allows_plaintext = true;
         let want = r##"cluster_id = "its id"  # the same on every node
 node_id = 2  # unique; never use it again if this disk is lost
 data_dir = "/run/q\"x\u000A"
@@ -131,6 +137,7 @@ client = "127.0.0.1:9001"
 peer = "127.0.0.1:9101"
 http = "127.0.0.1:9201"
 advertise_peer = "proxy:1"
+plaintext = "allow"
 
 # All nodes; the same list in every file.
 [[nodes]]

@@ -24,7 +24,6 @@ from launcher import Launched, Launcher
 CLUSTER_ID = "4c5d9f0e-6f3a-4e0e-9a51-1d2f0b3c7a10"
 TIMEOUT_S = 120
 SECURED = [
-    "listen.plaintext=forbid",
     "auth.administrators=root",
     "tls.ca=certs/ca.pem",
     "tls.certificate=certs/node-{id}.pem",

@@ -40,6 +40,8 @@ pub enum UpgradeCommand {
     also fails for an older release, and for a format level that upgrade.hold has kept back. A \
     secured cluster shows its levels only to a principal that may observe; without one, the check \
     warns.\n\n\
+    It also names the nodes of 0.10.0 that need the setting listen.plaintext: those that listen \
+    beyond loopback without certificates, and those that have certificates and accept plaintext.\n\n\
     --keep and --first name a node by its client address, by that address's host, or by the first \
     labels of the host: node1 stands for node1.example:7101.")]
 pub struct UpgradeCheckArgs {
@@ -53,6 +55,10 @@ pub struct UpgradeCheckArgs {
     /// This node may be down, because no other will be stopped before it is back
     #[arg(long, value_name = "NODE")]
     pub first: Option<String>,
+    /// The nodes that need listen.plaintext have it in their configuration. Release 0.10.0 doesn't
+    /// report that
+    #[arg(long)]
+    pub plaintext_is_set: bool,
     /// How long to wait for the cluster to become safe
     #[arg(long, value_name = "TIME", default_value = "10s")]
     #[arg(value_parser = units::parse_duration)]

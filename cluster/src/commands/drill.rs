@@ -128,10 +128,8 @@ impl Sandbox<'_> {
              [tls]\nca = {ca}\ncertificate = {certificate}\nkey = {key}\n"
         );
         cluster.add_on_loopback(Membership::First)?.program = Some(self.programs.node.clone());
-        let config = cluster.config(0);
-        assert!(config.contains("[listen]\n"), "a node's configuration has its addresses");
+        cluster.write(0)?;
         let machine = &cluster.machines[0];
-        machine.write(&config.replace("[listen]\n", "[listen]\nplaintext = \"forbid\"\n"))?;
         let mut command = machine.command()?;
         command.stdin(self.cleaner.lifeline()?);
         let mut process = machine.process();

@@ -29,6 +29,8 @@ x-settings: &settings
   QUORATE_LISTEN_CLIENT: 0.0.0.0:7101
   QUORATE_LISTEN_PEER: 0.0.0.0:7201
   QUORATE_LISTEN_HTTP: 0.0.0.0:7301
+  # Everything in the Compose network can use the nodes, without TLS.
+  QUORATE_LISTEN_PLAINTEXT: allow
   # For the command line in the container.
   QUORATE_ENDPOINTS: &endpoints http://node1:7101,http://node2:7101,http://node3:7101
 

@@ -10,7 +10,7 @@ use std::{
 use toml::{Table, Value};
 
 use super::{
-    Author, Config, ConfigError, ConfigFile, Problem, relations,
+    Author, Config, ConfigError, ConfigFile, Plaintext, Problem, relations,
     schema::{self, KEYS, Key, Kind},
     values, variables,
 };
@@ -269,6 +269,10 @@ impl Layers {
         if !origins.contains_key("limits.max_request_mb") {
             let limits = &mut config.limits;
             limits.max_request_mb = limits.max_request_mb.min(limits.inflight_mb);
+        }
+        let is_local_without_tls = config.tls.certificate.is_none() && config.listen.is_local();
+        if !origins.contains_key("listen.plaintext") && is_local_without_tls {
+            config.listen.plaintext = Plaintext::Allow;
         }
         let (problems, warnings) = relations::check(&config, &origins);
         if problems.is_empty() {

@@ -72,9 +72,13 @@ impl Relations<'_> {
             ));
         }
         if tls.certificate.is_none() && self.config.listen.plaintext == Plaintext::Forbid {
-            let plaintext = self.show("listen.plaintext", "forbid");
+            let cause = match self.origins.contains_key("listen.plaintext") {
+                true => format!("{} needs certificates", self.show("listen.plaintext", "forbid")),
+                false => "this node listens beyond loopback, but has no certificates".to_owned(),
+            };
             self.problem(format!(
-                "{plaintext} needs certificates: set tls.certificate, key and ca"
+                "{cause}: set tls.certificate, tls.key and tls.ca, or set listen.plaintext = \
+                 \"allow\" to let everyone who can reach its ports use it without TLS"
             ));
         }
     }

@@ -133,8 +133,8 @@ pub const KEYS: &[Key] = &[
     optional(
         "listen.plaintext",
         Kind::Choice(&["allow", "forbid"]),
-        "whether connections without TLS are accepted; forbid: the node does not start without \
-         certificates",
+        "whether connections without TLS are accepted, with any tokens in them; forbid: the node \
+         does not start without certificates",
     ),
     optional("tls.certificate", Kind::Path, "file with this node's certificate (PEM)"),
     optional("tls.key", Kind::Path, "file with the certificate's key (PEM)"),

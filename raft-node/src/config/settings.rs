@@ -124,8 +124,9 @@ impl Listen {
 #[serde(rename_all = "lowercase")]
 pub enum Plaintext {
     /// Yes, in addition to TLS if there are certificates.
-    #[default]
     Allow,
+    /// The default, except on a node that has no certificates and listens only on loopback.
+    #[default]
     Forbid,
 }
 

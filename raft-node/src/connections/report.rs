@@ -120,7 +120,7 @@ impl Report {
                 port,
                 connections,
                 last,
-                "refused connections without TLS (listen.plaintext = \"forbid\")"
+                "refused connections without TLS; listen.plaintext = \"allow\" would accept them"
             ),
             What::Expired => tracing::error!(
                 port,

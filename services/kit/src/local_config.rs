@@ -68,6 +68,7 @@ impl WrittenNode {
             http: self.http.clone(),
             advertise_client: self.client.clone(),
             advertise_peer: self.peer.clone(),
+            allows_plaintext: false,
         }
     }
 }

@@ -116,6 +116,8 @@ impl<'a> Servers<'a> {
             http: at.http.to_string(),
             advertise_client: self.addresses.advertised(at.client),
             advertise_peer: at.peer.to_string(),
+            // Only `--listen` takes a node beyond loopback.
+            allows_plaintext: !at.client.ip().is_loopback(),
         }
     }
 

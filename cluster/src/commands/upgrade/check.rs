@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::{
     obstacles::{self, Obstacle, Plan},
     page::{self, Address, Overview},
-    releases,
+    plaintext, releases,
 };
 use crate::args::UpgradeCheckArgs;
 
@@ -108,6 +108,9 @@ pub(super) async fn run(
             }
             found.extend(releases::unfinished(&statuses));
         }
+        if !args.plaintext_is_set {
+            found.extend(plaintext::find(&pages).await);
+        }
         let is_safe = !pages.is_empty() && found.is_empty();
         let needs_operator = found.iter().any(Obstacle::needs_operator);
         if !is_safe && !needs_operator && began.elapsed() < args.wait {
@@ -140,8 +143,9 @@ pub(super) async fn run(
         {
             return Err(failure);
         }
-        let refusal =
-            Failure::refused("the upgrade must not begin: a group could lose its majority");
+        let refusal = Failure::refused(
+            "the upgrade must not begin: a group could lose its majority, or callers their access",
+        );
         return Err(refusal.advise(format!("remove the obstacles, and try again; {WAY_PAST}")));
     }
 }

@@ -8,6 +8,7 @@
 mod check;
 mod obstacles;
 mod page;
+mod plaintext;
 mod releases;
 
 use quorate_kit::{exit::Failure, options::Global, output::Output};

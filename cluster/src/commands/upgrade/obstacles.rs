@@ -14,6 +14,7 @@ use quorate_proto::{
 
 use super::{
     page::{Node, Overview, Role},
+    plaintext::Exposure,
     releases::{self, PREVIOUS_LEVEL, STOP_AND_START},
 };
 
@@ -40,7 +41,7 @@ pub struct Member {
 }
 
 impl Member {
-    fn of(node: &Node) -> Self {
+    pub fn of(node: &Node) -> Self {
         Self { id: node.id, address: node.client.clone() }
     }
 }
@@ -58,6 +59,8 @@ pub enum Obstacle {
     OldRelease(Member, String),
     /// These groups have not finished an earlier upgrade.
     LowLevel(Vec<u32>),
+    /// It needs the setting `listen.plaintext`.
+    Plaintext(Member, Exposure),
     StillMember(Member),
     Down(Member),
     Damaged(Member),
@@ -77,7 +80,7 @@ pub enum Obstacle {
 impl Obstacle {
     /// Whether it can't go away during a wait.
     pub fn needs_operator(&self) -> bool {
-        matches!(self, Self::OldRelease(..) | Self::StillMember(_))
+        matches!(self, Self::OldRelease(..) | Self::Plaintext(..) | Self::StillMember(_))
     }
 
     /// A stable name for programs.
@@ -85,6 +88,7 @@ impl Obstacle {
         match self {
             Self::OldRelease(..) => "release_too_old",
             Self::LowLevel(_) => "upgrade_unfinished",
+            Self::Plaintext(..) => "plaintext_not_set",
             Self::StillMember(_) => "still_member",
             Self::Down(_) => "node_down",
             Self::Damaged(_) => "data_damaged",
@@ -106,6 +110,16 @@ impl Obstacle {
         match self {
             Self::OldRelease(..) => format!("{STOP_AND_START}."),
             Self::LowLevel(_) => "Finish the last upgrade first: quorate upgrade finish".to_owned(),
+            Self::Plaintext(_, Exposure::NoCertificates) => {
+                "Give it listen.plaintext = \"allow\", or the new release won't start; then add \
+                 --plaintext-is-set to this check."
+                    .to_owned()
+            }
+            Self::Plaintext(..) => {
+                "Give it listen.plaintext = \"allow\", or \"forbid\" if all its callers use TLS; \
+                 then add --plaintext-is-set to this check."
+                    .to_owned()
+            }
             Self::StillMember(node) => {
                 format!("Remove it first: quorate member remove {}", node.id)
             }
@@ -141,6 +155,15 @@ impl fmt::Display for Obstacle {
             }
             Self::LowLevel(groups) => {
                 write!(f, "the format level of {} is below {PREVIOUS_LEVEL}", name_groups(groups))
+            }
+            Self::Plaintext(node, Exposure::NoCertificates) => {
+                write!(f, "{node} listens beyond loopback without certificates")
+            }
+            Self::Plaintext(node, Exposure::AlsoPlaintext) => {
+                write!(f, "{node} has certificates, but also accepts connections without TLS")
+            }
+            Self::Plaintext(node, Exposure::Unknown) => {
+                write!(f, "{node} may accept connections without TLS; its port doesn't answer here")
             }
             Self::StillMember(node) => {
                 write!(f, "{node} would be stopped permanently, but is still a member")
@@ -316,11 +339,19 @@ mod tests {
             client: format!("q-{}.q.svc:7101", id - 1),
             answers: true,
             version: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            certificate_ms: None,
             unreached: Vec::new(),
             groups: vec![replica(0, if id == 1 { Role::Leader } else { Role::Follower })],
         };
         let nodes = (1..=count).map(node).collect();
-        Overview { cluster: uuid::Uuid::nil(), nodes, placement: None, alarms: Vec::new() }
+        Overview {
+            cluster: uuid::Uuid::nil(),
+            node: Some(1),
+            host: "q-0".to_owned(),
+            nodes,
+            placement: None,
+            alarms: Vec::new(),
+        }
     }
 
     fn replica(group: u32, role: Role) -> Replica {

@@ -40,6 +40,11 @@ const MAX_ANSWER_BYTES: usize = 32 << 20;
 #[derive(Debug, Deserialize)]
 pub struct Overview {
     pub cluster: Uuid,
+    /// The node that has served the page.
+    pub node: Option<u64>,
+    /// The host at which the page was read.
+    #[serde(skip)]
+    pub host: String,
     /// All members.
     pub nodes: Vec<Node>,
     pub placement: Option<Placement>,
@@ -54,6 +59,8 @@ pub struct Node {
     pub answers: bool,
     /// Its release, if it answers.
     pub version: Option<String>,
+    /// When its certificate expires, if it answers and has one.
+    pub certificate_ms: Option<u64>,
     /// The nodes that run, but don't answer this one.
     #[serde(default)]
     pub unreached: Vec<u64>,
@@ -169,7 +176,7 @@ pub fn trusting(authorities: &Path) -> Result<Arc<ClientConfig>, Failure> {
 pub async fn read(address: &Address, tls: Option<Arc<ClientConfig>>) -> io::Result<Overview> {
     let stream = connect(address).await?;
     match timeout(ANSWER_TIMEOUT, ask(stream, address, tls)).await {
-        Ok(Ok(answer)) => parse(&answer),
+        Ok(Ok(answer)) => Ok(Overview { host: address.host.clone(), ..parse(&answer)? }),
         Ok(Err(why @ http::Error::NotHttp)) => Err(io::Error::other(format!(
             "{why}; is this the node's HTTP port, and does it need --ca?"
         ))),

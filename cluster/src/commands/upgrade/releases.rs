@@ -30,9 +30,14 @@ pub fn too_old(node: &Node) -> Option<&str> {
     node.version.as_deref().filter(|_| release_of(node).is_some_and(|release| release < PREVIOUS))
 }
 
+/// Whether the node answers, and runs the previous release.
+pub fn is_previous(node: &Node) -> bool {
+    release_of(node) == Some(PREVIOUS)
+}
+
 /// Whether `upgrade.hold` may keep a group below the level that this release needs.
 pub fn may_be_held(page: &Overview) -> bool {
-    page.nodes.iter().any(|node| release_of(node) == Some(PREVIOUS))
+    page.nodes.iter().any(is_previous)
 }
 
 /// The statuses of the page's nodes, as far as they show them to this caller. Only these have the levels.

@@ -154,14 +154,14 @@ impl Cluster {
 
     /// Makes a new node without TLS join by its name when it starts, so that it needs no `member add`.
     pub fn configure_by_name(&self, node: Node) -> Result<()> {
-        let config::Node { id, client, peer, http, advertise_client, advertise_peer } =
+        let config::Node { id, client, peer, http, advertise_client, advertise_peer, .. } =
             self.addresses(node);
         let address = |member| self.addresses(member).advertise_client;
         let members: Vec<_> = self.nodes().into_iter().map(address).collect();
         let zone = self.zone(node).map(|zone| format!("zone = '{zone}'\n")).unwrap_or_default();
         let text = format!(
             "name = 'guest-{id}'\njoin = {members:?}\ndata_dir = '{}'\ngroups = {}\n{zone}\n\
-             [listen]\nclient = '{client}'\npeer = '{peer}'\nhttp = '{http}'\n\
+             [listen]\nclient = '{client}'\npeer = '{peer}'\nhttp = '{http}'\nplaintext = 'allow'\n\
              advertise_client = '{advertise_client}'\nadvertise_peer = '{advertise_peer}'\n\n{}",
             self.data_dir(node).display(),
             self.settings.groups,
@@ -180,6 +180,7 @@ impl Cluster {
             http: self.rack.listening(node, Port::Http).to_string(),
             advertise_client: self.rack.advertised(node, Port::Client).to_string(),
             advertise_peer: self.rack.advertised(node, Port::Peer).to_string(),
+            allows_plaintext: true,
         }
     }
 }

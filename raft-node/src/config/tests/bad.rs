@@ -219,7 +219,10 @@ fn bad_configurations_and_their_messages() {
         ),
         (
             "wildcards",
-            &[("peer = \"127.0.0.1:7201\"\nhttp", "peer = \"0.0.0.0:7201\"\nhttp")],
+            &[(
+                "peer = \"127.0.0.1:7201\"\nhttp",
+                "peer = \"0.0.0.0:7201\"\nplaintext = \"allow\"\nhttp",
+            )],
             &[],
             &[],
             "listen.peer = \"0.0.0.0:7201\" (n.toml:7) is not an address that others can call: set \

@@ -84,6 +84,32 @@ fn the_default_size_of_a_request_fits_into_a_small_limit_on_appends_in_flight() 
 }
 
 #[test]
+fn plaintext_needs_a_setting_with_certificates_or_beyond_loopback() {
+    use super::Plaintext::{Allow, Forbid};
+    let plaintext = |flags: &[&[(&str, &str)]]| {
+        try_load(GOOD, &[], &flags.concat()).map(|loaded| loaded.config.listen.plaintext)
+    };
+    let certificates = [("tls.certificate", "a"), ("tls.key", "b"), ("tls.ca", "c")];
+    let allow = [("listen.plaintext", "allow")];
+    assert_eq!(plaintext(&[]), Ok(Allow));
+    assert_eq!(plaintext(&[&certificates]), Ok(Forbid));
+    assert_eq!(plaintext(&[&certificates, &allow]), Ok(Allow));
+    let exposed: [&[(&str, &str)]; 3] = [
+        &[("listen.client", "0.0.0.0:7101"), ("listen.advertise_client", "127.0.0.1:7101")],
+        &[("listen.peer", "[::]:7201"), ("listen.advertise_peer", "127.0.0.1:7201")],
+        &[("listen.http", "node1.example:7301")],
+    ];
+    for port in exposed {
+        let refusal = plaintext(&[port]).unwrap_err();
+        for way_out in ["set tls.certificate", "listen.plaintext = \"allow\""] {
+            assert!(refusal.contains(way_out), "{refusal}");
+        }
+        assert_eq!(plaintext(&[port, &certificates]), Ok(Forbid));
+        assert_eq!(plaintext(&[port, &allow]), Ok(Allow));
+    }
+}
+
+#[test]
 fn flags_over_environment_over_file_over_default() {
     let file =
         format!("{GOOD}[raft]\nheartbeat_ms = 50\nelection_min_ms = 300\n[log]\ncache_mb = 9");
@@ -169,6 +195,7 @@ fn everything_can_be_set_without_a_file() {
         ("QUORATE_LISTEN_PEER", "0.0.0.0:7201"),
         ("QUORATE_LISTEN_HTTP", "[::]:7301"),
         ("QUORATE_LISTEN_ADVERTISE_PEER", "one:7201"),
+        ("QUORATE_LISTEN_PLAINTEXT", "allow"),
         ("QUORATE_NODES", r#"[{ id = 1, peer = "one:7201", client = "127.0.0.1:7101" }]"#),
     ]
     .map(|(name, value)| (name.into(), value.into()))
@@ -180,7 +207,7 @@ fn everything_can_be_set_without_a_file() {
 const JOINS: &str = r#"name = "quorate-0"
 join = ["quorate-0.quorate:7101", "quorate-1.quorate:7101"]
 data_dir = "data"
-listen = { client = "0.0.0.0:7101", peer = "0.0.0.0:7201", http = "0.0.0.0:7301", advertise_client = "quorate-0.quorate:7101", advertise_peer = "quorate-0.quorate:7201" }
+listen = { client = "0.0.0.0:7101", peer = "0.0.0.0:7201", http = "0.0.0.0:7301", advertise_client = "quorate-0.quorate:7101", advertise_peer = "quorate-0.quorate:7201", plaintext = "allow" }
 "#;
 
 #[test]

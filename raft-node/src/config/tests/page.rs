@@ -41,6 +41,9 @@ fn page() -> String {
         let default = match value {
             _ if GIVEN_BY_CLUSTER.contains(&key.path) => "required without `join`".to_owned(),
             _ if key.required => "required".to_owned(),
+            _ if key.path == "listen.plaintext" => {
+                "`\"forbid\"`; `\"allow\"` on loopback without certificates".to_owned()
+            }
             Some(Value::String(text)) => format!("`\"{text}\"`"),
             Some(value) => format!("`{value}`"),
             None => match key.path {
