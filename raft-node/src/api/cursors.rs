@@ -5,13 +5,13 @@ use quorate_proto::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgement, ClaimRequest, ClaimResponse,
     CommitCursorRequest, CommitCursorResponse, CursorClaim, CursorCommit, CursorHold, CursorInfo,
     CursorJobs, CursorMode, CursorPlace, DeleteCursorRequest, DeleteCursorResponse,
-    DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan, MissedSpan, OffsetSpan,
-    SetCursorRequest, SetCursorResponse, cursor_place::Place,
+    DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan, LimitKind, MissedSpan,
+    OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
     command::{
-        Acknowledge, AppendPart, ClaimRecords, CommitCursor, CursorId, Decided, DeleteCursor,
-        Release, SetCursor,
+        Acknowledge, AppendPart, ChangeHold, ClaimRecords, CommitCursor, CursorId, Decided,
+        DeleteCursor, Release, SetCursor,
     },
     cursor::{
         Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start,
@@ -27,7 +27,9 @@ use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    idle_claims, read, refill,
+    idle_claims,
+    limit_edits::{self, Unset},
+    read, refill,
 };
 use crate::observe::metrics::Name;
 
@@ -378,11 +380,20 @@ pub(super) async fn set(
     let hold = request.hold.map(|hold| Hold { bytes: hold.max_bytes, age_ms: hold.max_age_ms });
     let mode = mode(request.mode)?;
     let (log, name) = (id.log.clone(), id.name.clone());
-    let command = SetCursor { id, mode, to, hold };
+    let sets_limit = hold.is_some_and(|hold| hold.is_some());
+    let merges = request.unset.is_some() || sets_limit && limit_edits::are_merged(context, group)?;
+    let command = if merges {
+        let given = hold.unwrap_or_default();
+        let unset = Unset::new(request.unset, "a hold", &[LimitKind::MaxBytes, LimitKind::MaxAge])?;
+        let bytes = unset.edit(LimitKind::MaxBytes, given.bytes)?;
+        let age_ms = unset.edit(LimitKind::MaxAge, given.age_ms)?;
+        caller.asks(ChangeHold { id, mode, to, bytes, age_ms })
+    } else {
+        caller.asks(SetCursor { id, mode, to, hold })
+    };
     // Looked up first: after the change, a refusal without effect would be false.
     let replica = context.replicas.get(group)?;
-    let (outcome, (incarnation, cursor)) =
-        context.execute(group, caller.asks(command), deadline).await?;
+    let (outcome, (incarnation, cursor)) = context.execute(group, command, deadline).await?;
     // This node has applied the change.
     let view = replica.group().view()?;
     let described = match view.log(&log)? {

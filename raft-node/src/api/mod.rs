@@ -49,6 +49,7 @@ mod kafka_gateways;
 mod kept_views;
 pub mod leadership;
 mod levels;
+mod limit_edits;
 pub mod links;
 pub mod logs;
 mod lost_records;

@@ -1,8 +1,8 @@
-//! Sets a log's retention.
+//! Changes a log's retention.
 
-use quorate_proto::v1::{self as wire, SetRetentionRequest, SetRetentionResponse};
+use quorate_proto::v1::{self as wire, LimitKind, SetRetentionRequest, SetRetentionResponse};
 use quorate_state_machine::{
-    command::SetRetention,
+    command::{ChangeRetention, RetentionEdits, SetRetention},
     retention::{OnFull, Retention},
     types::{Incarnation, Offset},
 };
@@ -11,8 +11,18 @@ use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
+    limit_edits::{self, Unset},
     logs, read,
 };
+
+const LIMITS: [LimitKind; 6] = [
+    LimitKind::MaxAge,
+    LimitKind::MaxBytes,
+    LimitKind::MaxRecords,
+    LimitKind::RefuseWhenFull,
+    LimitKind::DeleteIdle,
+    LimitKind::TrimAcknowledged,
+];
 
 /// Limits on the wire.
 pub(super) fn to_wire(retention: Retention) -> wire::Retention {
@@ -44,7 +54,7 @@ pub(super) fn from_wire(retention: Option<wire::Retention>) -> Result<Option<Ret
     ];
     if let Some((what, _)) = limits.iter().find(|(_, limit)| *limit == Some(0)) {
         return Err(ApiError::invalid(format!(
-            "{what} of a retention must be at least 1. To have no such limit, leave it out; to \
+            "{what} of a retention must be at least 1. To have no such limit, unset it; to \
              remove all records now, trim the log"
         )));
     }
@@ -66,7 +76,19 @@ pub(super) fn from_wire(retention: Option<wire::Retention>) -> Result<Option<Ret
         delete_idle_ms: asked.delete_idle_ms,
         trim_acknowledged: asked.trim_acknowledged,
     };
-    Ok((!retention.is_unlimited()).then_some(retention))
+    Ok((retention != Retention::default()).then_some(retention))
+}
+
+fn edits(set: Retention, unset: &Unset) -> Result<RetentionEdits, ApiError> {
+    let refuses = set.on_full == OnFull::RefuseAppends;
+    Ok(RetentionEdits {
+        max_age_ms: unset.edit(LimitKind::MaxAge, set.max_age_ms)?,
+        max_bytes: unset.edit(LimitKind::MaxBytes, set.max_bytes)?,
+        max_records: unset.edit(LimitKind::MaxRecords, set.max_records)?,
+        delete_idle_ms: unset.edit(LimitKind::DeleteIdle, set.delete_idle_ms)?,
+        refuse_when_full: unset.switch(LimitKind::RefuseWhenFull, refuses)?,
+        trim_acknowledged: unset.switch(LimitKind::TrimAcknowledged, set.trim_acknowledged)?,
+    })
 }
 
 pub(super) async fn set(
@@ -76,20 +98,40 @@ pub(super) async fn set(
     deadline: Deadline,
 ) -> Result<SetRetentionResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let retention = from_wire(request.retention)?;
+    let given = from_wire(request.retention)?;
     let incarnation = request.incarnation.map(Incarnation);
+    let has_unset = request.unset.is_some();
+    let merges = has_unset || given.is_some() && limit_edits::are_merged(context, group)?;
+    // The SDKs of 0.10.0 state `on_full` in every request, and remove a limit by leaving it out.
+    let states_on_full =
+        request.retention.is_some_and(|it| it.on_full() != wire::OnFull::Unspecified);
+    let unset = Unset::new(request.unset, "a retention", &LIMITS)?;
+    let change = ChangeRetention {
+        name: name.clone(),
+        edits: edits(given.unwrap_or_default(), &unset)?,
+        is_whole: states_on_full && !has_unset,
+        incarnation,
+    };
     // Linearizable, so that it reports or trims exactly what was acknowledged.
     let before = read::view(context, group, None, deadline).await?;
+    let old = before.state.log(&name)?;
+    // This serves only the answer's offsets. Apply merges the change with what the log has then.
+    let retention = match merges {
+        true => change.edits.applied_to(old.as_ref().and_then(|log| log.retention)),
+        false => given,
+    };
     let now = context.replicas.get(group)?.stamps.now();
     let first_kept = match &retention {
         Some(retention) => before.state.first_kept(&name, retention, now)?,
         None => None,
     };
     if request.dry_run {
-        let log = before.state.log(&name)?;
-        let log = log.ok_or_else(|| ApiError::log_not_found(name.as_str()))?;
+        let log = old.ok_or_else(|| ApiError::log_not_found(name.as_str()))?;
         if let Some(asked) = incarnation.filter(|asked| *asked != log.shown()) {
             return Err(ApiError::log_recreated(name.as_str(), asked.0, log.shown().0));
+        }
+        if merges {
+            change.result(log.retention).map_err(|why| ApiError::invalid(why.to_string()))?;
         }
         let first_kept_offset = first_kept.unwrap_or(log.start_offset).0;
         let without_holds = match &retention {
@@ -105,8 +147,11 @@ pub(super) async fn set(
         });
     }
     drop(before);
-    let command = SetRetention { name, retention, incarnation };
-    let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
+    let command = match merges {
+        true => caller.asks(change),
+        false => caller.asks(SetRetention { name, retention, incarnation }),
+    };
+    let (outcome, log) = context.execute(group, command, deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     let first_kept_offset = first_kept.unwrap_or(Offset(0)).max(log.start_offset).0;
     Ok(SetRetentionResponse {

@@ -3,9 +3,9 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
-use quorate_proto::v1 as wire;
+use quorate_proto::v1::{self as wire, LimitKind};
 use quorate_state_machine::{
-    command::{AppendPart, DeleteRows, SetCleanup, SetExpiry, SetTableLimits},
+    command::{AppendPart, ChangeTableLimits, DeleteRows, SetCleanup, SetExpiry, SetTableLimits},
     limits,
     table::{KeyCondition, Limits, Row, Table},
     types::{GroupId, Incarnation, Offset, TimestampMs, WriterEpoch},
@@ -17,6 +17,7 @@ use super::{
     cleanup,
     context::{Context, Deadline},
     errors::ApiError,
+    limit_edits::{self, Unset},
     logs, retention,
 };
 
@@ -28,7 +29,9 @@ pub(super) fn is_guard(part: &wire::AppendPart) -> bool {
 
 pub(super) fn limits_of(wire: wire::TableLimits) -> Result<Limits, ApiError> {
     if wire.max_bytes == Some(0) {
-        return Err(ApiError::invalid("a table's max_bytes can't be 0; leave it out for no limit"));
+        return Err(ApiError::invalid(
+            "a table's max_bytes can't be 0; to have no limit, unset it",
+        ));
     }
     let keep_deletions_ms = wire.keep_deletions_ms.unwrap_or(Limits::default().keep_deletions_ms);
     let default_ttl_ms = wire.default_ttl_ms.filter(|ms| *ms > 0);
@@ -127,10 +130,13 @@ pub(super) async fn set_limits(
     deadline: Deadline,
 ) -> Result<wire::SetTableLimitsResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let limits = wire::TableLimits { schedule: false, ..request.limits.unwrap_or_default() };
+    let given = wire::TableLimits { schedule: false, ..request.limits.unwrap_or_default() };
     // In this command, 0 differs from none.
     let limits =
-        Limits { default_ttl_ms: limits.default_ttl_ms, cleanup: None, ..limits_of(limits)? };
+        Limits { default_ttl_ms: given.default_ttl_ms, cleanup: None, ..limits_of(given)? };
+    if request.unset.is_some() && (request.expiry.is_some() || request.cleanup.is_some()) {
+        return Err(ApiError::invalid("`unset` can't be combined with `expiry` or `cleanup`"));
+    }
     let incarnation = request.incarnation.map(Incarnation);
     let (outcome, log) = if let Some(on) = request.expiry {
         if request.cleanup.is_some() {
@@ -143,6 +149,17 @@ pub(super) async fn set_limits(
             policy: cleanup::from_wire(change.cleanup.unwrap_or_default())?.policy,
             retention: retention::from_wire(change.retention)?,
             keep_deletions_ms: limits.keep_deletions_ms,
+            incarnation,
+        };
+        context.execute(group, caller.asks(command), deadline).await?
+    } else if request.unset.is_some() || limit_edits::are_merged(context, group)? {
+        let known = [LimitKind::MaxBytes, LimitKind::KeepDeletions, LimitKind::DefaultTtl];
+        let unset = Unset::new(request.unset, "a table", &known)?;
+        let command = ChangeTableLimits {
+            name,
+            max_bytes: unset.edit(LimitKind::MaxBytes, given.max_bytes)?,
+            keep_deletions_ms: unset.edit(LimitKind::KeepDeletions, given.keep_deletions_ms)?,
+            default_ttl_ms: unset.edit(LimitKind::DefaultTtl, given.default_ttl_ms)?,
             incarnation,
         };
         context.execute(group, caller.asks(command), deadline).await?

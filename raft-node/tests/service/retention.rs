@@ -5,8 +5,8 @@ use std::time::{Duration, Instant};
 use futures::{StreamExt, stream};
 use quorate_local::until;
 use quorate_proto::v1::{
-    AppendMultiRequest, CreateLogRequest, Effect, ErrorKind, LogInfo, OnFull, Retention,
-    SetRetentionRequest, SetRetentionResponse, TrimLogRequest,
+    AppendMultiRequest, CreateLogRequest, Effect, ErrorKind, LimitKind, LogInfo, OnFull, Retention,
+    SetRetentionRequest, SetRetentionResponse, TrimLogRequest, UnsetLimits,
 };
 use tonic::Status;
 
@@ -45,7 +45,7 @@ async fn set(
     dry_run: bool,
 ) -> Result<SetRetentionResponse, Status> {
     let name = name.to_owned();
-    let request = SetRetentionRequest { name, retention, incarnation: None, dry_run };
+    let request = SetRetentionRequest { name, retention, dry_run, ..Default::default() };
     Ok(logs.set_retention(request).await?.into_inner())
 }
 
@@ -101,7 +101,7 @@ async fn old_records_expire_automatically() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_log_can_refuse_appends_and_a_dry_run_changes_nothing() {
+async fn a_full_log_refuses_appends_until_a_change_names_that() {
     let cluster = Cluster::start(3, "").await;
     let logs = &mut cluster.logs(cluster.leader().await);
     let full = Retention {
@@ -119,11 +119,34 @@ async fn a_full_log_can_refuse_appends_and_a_dry_run_changes_nothing() {
     append(logs, "queue", &["c"]).await;
 
     let one = Retention { max_records: Some(1), ..Retention::default() };
-    let shown = set(logs, "queue", Some(one), true).await.expect("a dry run");
+    let kept = set(logs, "queue", Some(one), false).await.expect("a new limit");
+    assert_eq!(kept.first_kept_offset, 1);
+    let refusing = Retention { max_records: Some(1), ..full };
+    assert_eq!(kept.log.expect("a log").retention, Some(refusing));
+
+    // The SDKs of 0.10.0 send this, whether or not their callers know that the log refuses appends.
+    let whole = Retention { on_full: OnFull::TrimOldest.into(), ..one };
+    for dry_run in [true, false] {
+        refused(set(logs, "queue", Some(whole), dry_run).await, ErrorKind::Invalid);
+    }
+
+    let unset = |limit: LimitKind, dry_run| SetRetentionRequest {
+        name: "queue".to_owned(),
+        retention: Some(one),
+        unset: Some(UnsetLimits { limits: vec![limit.into()] }),
+        dry_run,
+        ..Default::default()
+    };
+    for wrong in [LimitKind::MaxRecords, LimitKind::DefaultTtl, LimitKind::Unspecified] {
+        let answer = logs.set_retention(unset(wrong, false)).await;
+        refused(answer.map(|answer| answer.into_inner()), ErrorKind::Invalid);
+    }
+    let shown = logs.set_retention(unset(LimitKind::RefuseWhenFull, true)).await;
+    let shown = shown.expect("a dry run").into_inner();
     assert_eq!(shown.first_kept_offset, 2);
-    assert_eq!(shown.log.expect("a log").retention, Some(full));
-    let done = set(logs, "queue", Some(one), false).await.expect("new limits");
-    assert_eq!(done.first_kept_offset, 2);
+    assert_eq!(shown.log.expect("a log").retention, Some(refusing));
+    let done = logs.set_retention(unset(LimitKind::RefuseWhenFull, false)).await;
+    assert_eq!(done.expect("new limits").into_inner().first_kept_offset, 2);
     everywhere(&cluster, "queue", |log| log.is_some_and(|log| log.start_offset == 2)).await;
     let none = set(logs, "queue", None, false).await.expect("no limits");
     assert_eq!(none.log.expect("a log").retention, None);
