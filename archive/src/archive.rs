@@ -208,6 +208,7 @@ impl Archive {
             return Err(Error::OtherPatterns { location, patterns: found.patterns.clone() });
         };
         if !is_new {
+            archive.store.make_private().await?;
             archive.store.check_atomic_creation().await?;
         }
         if patterns::topics_in(&patterns) == patterns::topics_in(&found.patterns) {

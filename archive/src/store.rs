@@ -165,7 +165,7 @@ impl Store {
         }
     }
 
-    /// Keeps other users out of a folder that is about to become an archive.
+    /// Keeps other users out of an archive's folder, and creates it if necessary.
     pub(crate) async fn make_private(&self) -> Result<()> {
         let Some(folder) = self.folder.clone() else { return Ok(()) };
         let prepared = crate::task::blocking(move || private::prepare(&folder)).await;

@@ -37,6 +37,14 @@ fn print(text: &str) {
     let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
 }
 
+/// Prints a text with a token, and keeps other users out of the file to which stdout may be redirected.
+fn print_secret(text: &str) {
+    if let Err(why) = quorate_tls::private::close_stdout() {
+        eprintln!("warning: other users can read the output file: {why}");
+    }
+    print(text);
+}
+
 /// The whole program.
 pub fn main() -> ! {
     match cli::decide(env::args_os(), env::vars_os()) {
@@ -65,7 +73,7 @@ fn grant_admin(data_dir: &Path, principal: PrincipalName) -> ! {
                 "at its next start, this node makes {name} an administrator of the cluster. The \
                  token authenticates as {name}; it is valid for a day, and shown only once"
             );
-            print(&format!("{token}\n"));
+            print_secret(&format!("{token}\n"));
             end(ExitCode::Ok)
         }
         Err(why) => {
@@ -88,7 +96,10 @@ fn itself() -> process::Command {
 fn set_up(command: &Command) -> ! {
     match threads("join", 1).block_on(join::run(command)) {
         Ok(done) => {
-            print(&done.output);
+            match command {
+                Command::Init(_) | Command::JoinToken(_) => print_secret(&done.output),
+                Command::Join(_) => print(&done.output),
+            }
             if let Some(Err(failed)) = done.unfinished.map(|marker| marker.finish()) {
                 eprintln!("{failed}");
                 end(failed.code);

@@ -8,6 +8,7 @@
 //! - `session`: rustls' settings for both ends of a connection.
 //! - `presented`: a client certificate's id, and when its expiry is announced; `witness`: which one a handshake had.
 //! - `pinned`: connections to a cluster of which only the authority's hash is known.
+//! - `private`: keeps a machine's other users away from files with records, keys or tokens.
 //! - `connector` (feature): connections of gRPC clients.
 //! - `failure` (with `connector`): why such a connection has failed.
 //! - `net` (with `connector`): sockets and HTTP/2 frames, which know nothing of TLS.
@@ -26,6 +27,7 @@ pub mod material;
 pub mod net;
 pub mod pinned;
 pub mod presented;
+pub mod private;
 pub mod renewal;
 pub mod session;
 pub mod trust;

@@ -1,39 +1,40 @@
-//! Keeps other users out of the folder of a new archive, whose records are not encrypted.
+//! Keeps other users out of an archive's folder, whose records are not encrypted.
 
 use std::{
-    fs::{self, DirBuilder, File, Permissions},
+    fs::{self, File},
     io,
-    os::unix::fs::{DirBuilderExt as _, PermissionsExt as _},
+    os::unix::fs::PermissionsExt as _,
     path::Path,
 };
+
+use quorate_tls::private::{self, Readers};
 
 const OTHERS: u32 = 0o007;
 const GROUP: u32 = 0o070;
 const SET_GROUP: u32 = 0o2000;
 
-/// Creates the folder, or closes an existing one to users outside its group.
+/// Creates the folder, or closes an existing one to users outside its group, through which nodes may read it.
 pub(super) fn prepare(folder: &Path) -> io::Result<()> {
     let missing = folder.ancestors().take_while(|dir| !dir.exists()).count();
-    let existing = folder.ancestors().nth(missing).unwrap_or(folder);
-    let mode = fs::metadata(existing)?.permissions().mode();
     if missing == 0 {
         // A mounted volume may belong to another user, or have no permissions at all.
-        if mode & OTHERS != 0
-            && let Err(error) = fs::set_permissions(folder, Permissions::from_mode(mode & !OTHERS))
-        {
+        if let Err(error) = private::close(&File::open(folder)?, Readers::Group) {
             tracing::warn!(%error, ?folder, "other users can read the archive");
         }
         return Ok(());
     }
+    let existing = folder.ancestors().nth(missing).unwrap_or(folder);
+    let mode = fs::metadata(existing)?.permissions().mode();
     // In these two ways, systemd's units and Kubernetes share a folder with the nodes' group.
     let is_shared = mode & GROUP != 0 && (mode & OTHERS == 0 || mode & SET_GROUP != 0);
-    fs::create_dir_all(folder.parent().unwrap_or(existing))?;
-    DirBuilder::new().recursive(true).mode(if is_shared { 0o750 } else { 0o700 }).create(folder)?;
+    private::create_folder(folder, if is_shared { Readers::Group } else { Readers::Owner })?;
     folder.ancestors().skip(1).take(missing).try_for_each(|parent| File::open(parent)?.sync_all())
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs::Permissions;
+
     use super::*;
 
     #[test]

@@ -9,6 +9,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use quorate_tls::private::{self, Readers};
 
 use super::{
     OutboxBuilder,
@@ -54,7 +55,7 @@ impl Store {
     pub fn open(mut settings: OutboxBuilder) -> Result<Self> {
         let dir = std::path::absolute(&settings.dir)?;
         let created = dir.ancestors().take_while(|dir| !dir.exists()).count();
-        fs::create_dir_all(&dir)?;
+        private::create_folder(&dir, Readers::Owner)?;
         let lock = Lock::take(&dir)?;
         settings.dir.clone_from(&dir);
         let mut this = Self {
@@ -83,6 +84,10 @@ impl Store {
             this.begin_segment()?;
         } else {
             return Err(damaged(dir.join(MANIFEST), 0, "the file is missing"));
+        }
+        // A mounted volume may belong to another user, or have no permissions at all.
+        if let Err(error) = private::close(&this.lock.folder, Readers::Owner) {
+            tracing::warn!(%error, ?dir, "other users can read the outbox");
         }
         Ok(this)
     }

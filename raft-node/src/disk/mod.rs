@@ -5,12 +5,14 @@
 //! - `full`: when appends are refused, and what the operator is told.
 //! - `activity`: shows whether a write is under way; `health`: whose disks complete their writes.
 //! - `open_files`: puts a deleted file back from a descriptor that is still open.
+//! - `private`: keeps other users out of the data directory.
 //! - `remove`: frees large files without stalling the log's writes.
 
 pub mod activity;
 pub mod full;
 pub mod health;
 pub mod open_files;
+pub mod private;
 pub mod remove;
 pub mod reserve;
 pub mod volume;

@@ -6,10 +6,11 @@ use std::{
     fmt::Write as _,
     fs::{self, OpenOptions},
     io::{self, Write as _},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
 };
 
+use quorate_tls::private::{self, Readers};
 use toml::Value;
 use uuid::Uuid;
 
@@ -186,12 +187,9 @@ impl Folder {
     /// # Errors
     /// They can't be written.
     pub fn begin(&self) -> Result<Unfinished, Failed> {
-        for dir in [self.dir.as_path()].into_iter().chain(self.data_dir.parent()) {
-            fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
-        }
-        // Records are not encrypted on disk.
-        let private = fs::DirBuilder::new().recursive(true).mode(0o700).create(&self.data_dir);
-        private.map_err(|why| cannot_write(&self.data_dir, &why))?;
+        fs::create_dir_all(&self.dir).map_err(|why| cannot_write(&self.dir, &why))?;
+        private::create_folder(&self.data_dir, Readers::Owner)
+            .map_err(|why| cannot_write(&self.data_dir, &why))?;
         let marker = self.path(UNFINISHED);
         let text = b"quorate-node init or join was interrupted here. Repeat it.\n";
         durable::write(&marker, text).map_err(|why| cannot_write(&marker, &why))?;
@@ -272,7 +270,7 @@ impl Folder {
         let profile = format!(
             "endpoints = [\"{endpoint}\"]\nca = {ca}\ncertificate = {certificate}\nkey = {key}\n"
         );
-        self.write(PROFILE, &profile, false)?;
+        self.write(PROFILE, &profile, true)?;
         let Some(usual) = home().map(|home| home.join(USUAL_PROFILE)) else { return Ok(None) };
         if !usual.exists() {
             write_if_absent(&usual, &profile)?;
@@ -287,7 +285,7 @@ fn write_if_absent(path: &Path, text: &str) -> Result<(), Failed> {
     let dir = path.parent().expect("a file is in a directory");
     fs::create_dir_all(dir).map_err(|why| cannot_write(dir, &why))?;
     let own = path.with_extension(Uuid::new_v4().to_string());
-    write_new(&own, text, 0o644)?;
+    write_new(&own, text, 0o600)?;
     let placed = match fs::hard_link(&own, path) {
         // Some file systems have no hard links. There, the last one's text stays.
         Err(why) if why.kind() != io::ErrorKind::AlreadyExists => fs::rename(&own, path),

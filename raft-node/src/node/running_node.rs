@@ -100,6 +100,7 @@ impl RunningNode {
                 .await
                 .map_err(|e| Fatal::new(e.exit_code(), e.to_string()))?
         };
+        crate::disk::private::keep(&config.data_dir);
         compare::refuse_what_differed(&config.data_dir)?;
         let log_store = open_log(&config, &identity).await?;
         let files =
