@@ -240,6 +240,7 @@ async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit
         return finish_grant(&changed, document, text, output);
     }
     output.note(&format!("{valid}. It is shown only now; keep it secret."));
+    quorate_kit::output::keep_stdout_private();
     document["token"] = json!(token.secret());
     finish_grant(&changed, document, || line, output)
 }

@@ -174,6 +174,14 @@ impl Output {
     }
 }
 
+/// Has to precede records or a token on stdout, which may be redirected to a file that everybody can read.
+pub fn keep_stdout_private() {
+    // The file may belong to another user, or be on a file system without permissions.
+    if let Err(why) = quorate_tls::private::close_stdout() {
+        log(Level::WARN, &format!("warning: other users can read the output file: {why}"));
+    }
+}
+
 /// Writes a line to stderr, unless the log of a service reformats it or leaves it out.
 fn log(level: Level, line: &str) {
     if !logging::takes(level, line) {

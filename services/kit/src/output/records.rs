@@ -49,6 +49,7 @@ impl RecordWriter<File> {
     /// # Errors
     /// Stdout is closed.
     pub fn stdout(show: Show) -> Result<Self, Failure> {
+        super::keep_stdout_private();
         let fd = io::stdout().as_fd().try_clone_to_owned().map_err(|e| stdout_failed(&e))?;
         Ok(Self::new(File::from(fd), show))
     }
