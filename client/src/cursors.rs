@@ -80,6 +80,19 @@ pub struct CursorHold {
     pub max_age: Option<Duration>,
 }
 
+/// A change of a cursor. What it doesn't name stays as it is.
+#[derive(Clone, Debug, Default)]
+pub struct CursorChange {
+    /// The mode of a new cursor. An existing one must have the same.
+    pub mode: CursorMode,
+    /// Where to move the cursor. A move revokes all claims.
+    pub to: Option<CursorPlace>,
+    /// The limits to set in its hold. Without any limit, and without `unset`, it removes the hold.
+    pub hold: Option<CursorHold>,
+    /// The limits to remove from its hold.
+    pub unset: Vec<crate::LimitKind>,
+}
+
 /// How to claim records.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClaimOptions {

@@ -192,8 +192,8 @@ pub use consumer::{Consume, Consumer, Delivery, Jobs, MAX_DELAY, RetryDelay, Top
 pub use counting::CountingOptions;
 pub use cursor_list::{CursorQuery, CursorsPage, ListedCursor};
 pub use cursors::{
-    Acknowledgement, ClaimNotes, ClaimOptions, Claimed, CursorClaim, CursorHold, CursorInfo,
-    CursorJobs, CursorMode, CursorPlace, Handed, Missed,
+    Acknowledgement, ClaimNotes, ClaimOptions, Claimed, CursorChange, CursorClaim, CursorHold,
+    CursorInfo, CursorJobs, CursorMode, CursorPlace, Handed, Missed,
 };
 pub use dead_letter::DeadLetter;
 pub use errors::{ArchiveFailure, Effect, Error, ErrorKind, ErrorReason, Leader, Result, Stamp};
@@ -210,10 +210,13 @@ pub use pipe::{AppendAttempt, AppendPipe};
 pub use position::{NotHex, Position, ProducerId};
 pub use presence::{Presence, ServiceKind, Shortfall};
 pub use producer::{AppendTicket, MAX_BATCHES_IN_FLIGHT, Producer, ProducerBuilder, ReceiptTicket};
+pub use quorate_proto::v1::LimitKind;
 pub use quorate_tls::failure::ConnectionFailure;
 pub use reader::{Read, Reader};
 pub use replicas::Route;
-pub use retention::{OnFull, Retained, Retention, RetentionPolicy, RetentionPreview};
+pub use retention::{
+    OnFull, Retained, Retention, RetentionChange, RetentionPolicy, RetentionPreview,
+};
 pub use retry::RetryPolicy;
 pub use session::{BadSession, Session, SessionToken};
 pub use shared_tails::Renewal;

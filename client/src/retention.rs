@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::v1 as wire;
+use quorate_proto::v1::{self as wire, LimitKind};
 
 use crate::{
     call::{Call, rpc},
@@ -104,6 +104,41 @@ impl RetentionPolicy {
     }
 }
 
+/// A change of a log's retention. The limits that it doesn't name stay as they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RetentionChange {
+    /// The limits to set. A field with its default value sets nothing.
+    pub set: RetentionPolicy,
+    /// The limits to remove.
+    pub unset: Vec<LimitKind>,
+}
+
+impl RetentionChange {
+    /// Removes every limit, so that the log keeps everything.
+    #[must_use]
+    pub fn remove_all() -> Self {
+        let unset = vec![
+            LimitKind::MaxAge,
+            LimitKind::MaxBytes,
+            LimitKind::MaxRecords,
+            LimitKind::RefuseWhenFull,
+            LimitKind::DeleteIdle,
+            LimitKind::TrimAcknowledged,
+        ];
+        Self { set: RetentionPolicy::default(), unset }
+    }
+}
+
+impl From<RetentionPolicy> for RetentionChange {
+    fn from(set: RetentionPolicy) -> Self {
+        Self { set, unset: Vec::new() }
+    }
+}
+
+pub(crate) fn unset_to_wire(limits: &[LimitKind]) -> wire::UnsetLimits {
+    wire::UnsetLimits { limits: limits.iter().map(|limit| i32::from(*limit)).collect() }
+}
+
 /// The result of [`Client::set_retention`].
 #[derive(Clone, Debug)]
 pub struct Retained {
@@ -113,7 +148,7 @@ pub struct Retained {
     pub first_kept_offset: u64,
 }
 
-/// The result of [`Client::preview_retention_and_holds`].
+/// The result of [`Client::preview_retention_change`].
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct RetentionPreview {
@@ -125,88 +160,76 @@ pub struct RetentionPreview {
 }
 
 impl Client {
-    /// Replaces a log's whole retention with these limits. `None`: the log keeps everything.
-    ///
-    /// If `incarnation` is given, only that incarnation of the log is changed.
+    /// Sets the given limits of a log, and keeps its others. `None` removes all limits.
     ///
     /// # Errors
-    /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
-    /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation
+    /// The same as [`Self::change_retention`].
     pub async fn set_retention(
         &self,
         name: &str,
         retention: Option<&Retention>,
         incarnation: Option<u64>,
     ) -> Result<Retained> {
-        self.retention(name, retention.map(|limits| (*limits).into()), incarnation, false).await
+        let change = match retention {
+            Some(limits) => RetentionPolicy::from(*limits).into(),
+            None => RetentionChange::remove_all(),
+        };
+        self.change_retention(name, &change, incarnation).await
     }
 
-    /// Like [`Self::set_retention`], with a [`RetentionPolicy`].
+    /// Sets and removes the named limits of a log in one step, and keeps its others.
+    ///
+    /// If `incarnation` is given, only that incarnation of the log is changed.
     ///
     /// # Errors
-    /// The same as [`Self::set_retention`].
-    pub async fn set_retention_policy(
+    /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if a limit is both set and removed
+    pub async fn change_retention(
         &self,
         name: &str,
-        policy: Option<&RetentionPolicy>,
+        change: &RetentionChange,
         incarnation: Option<u64>,
     ) -> Result<Retained> {
-        self.retention(name, policy.copied(), incarnation, false).await
+        Ok(self.call_retention(name, change, incarnation, false).await?.retained)
     }
 
-    /// Like [`Self::preview_retention`], with a [`RetentionPolicy`].
+    /// Returns what the log would trim with these limits set, and changes nothing.
     ///
     /// # Errors
-    /// The same as [`Self::set_retention`].
-    pub async fn preview_retention_policy(
-        &self,
-        name: &str,
-        policy: &RetentionPolicy,
-    ) -> Result<Retained> {
-        self.retention(name, Some(*policy), None, true).await
-    }
-
-    /// Returns what this retention would trim, and changes nothing.
-    ///
-    /// # Errors
-    /// The same as [`Self::set_retention`].
+    /// The same as [`Self::change_retention`].
     pub async fn preview_retention(&self, name: &str, retention: &Retention) -> Result<Retained> {
-        self.retention(name, Some((*retention).into()), None, true).await
+        let change = RetentionPolicy::from(*retention).into();
+        Ok(self.preview_retention_change(name, &change).await?.retained)
     }
 
-    /// Like [`Self::preview_retention_policy`], and also counts the records that would be trimmed
-    /// once no cursor holds them.
+    /// Returns what the log would trim after the change, also once no cursor holds records, and
+    /// changes nothing.
     ///
     /// # Errors
-    /// The same as [`Self::set_retention`].
-    pub async fn preview_retention_and_holds(
+    /// The same as [`Self::change_retention`].
+    pub async fn preview_retention_change(
         &self,
         name: &str,
-        policy: &RetentionPolicy,
+        change: &RetentionChange,
     ) -> Result<RetentionPreview> {
-        self.call_retention(name, Some(*policy), None, true).await
-    }
-
-    async fn retention(
-        &self,
-        name: &str,
-        policy: Option<RetentionPolicy>,
-        incarnation: Option<u64>,
-        dry_run: bool,
-    ) -> Result<Retained> {
-        Ok(self.call_retention(name, policy, incarnation, dry_run).await?.retained)
+        self.call_retention(name, change, None, true).await
     }
 
     async fn call_retention(
         &self,
         name: &str,
-        policy: Option<RetentionPolicy>,
+        change: &RetentionChange,
         incarnation: Option<u64>,
         dry_run: bool,
     ) -> Result<RetentionPreview> {
-        let retention = policy.map(RetentionPolicy::to_wire);
-        let name = name.to_owned();
-        let request = wire::SetRetentionRequest { name, retention, incarnation, dry_run };
+        let request = wire::SetRetentionRequest {
+            name: name.to_owned(),
+            retention: Some(change.set.to_wire()),
+            unset: Some(unset_to_wire(&change.unset)),
+            incarnation,
+            dry_run,
+        };
         let call = Call::write("SetRetention", &request.name, Safety::Repeatable);
         let (answer, endpoint) = self.call(call, rpc!(set_retention, request)).await?;
         self.confirm(&request.name, &endpoint, answer.stamp.as_ref());

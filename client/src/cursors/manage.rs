@@ -2,7 +2,7 @@
 
 use quorate_proto::v1 as wire;
 
-use super::{CursorHold, CursorInfo, CursorMode, CursorPlace, ms};
+use super::{CursorChange, CursorHold, CursorInfo, CursorMode, CursorPlace, ms};
 use crate::{
     call::{Call, rpc},
     client::Client,
@@ -99,8 +99,8 @@ impl Client {
         Ok(answer)
     }
 
-    /// Creates a cursor, moves it, or sets what it keeps. A move revokes all claims. `hold`: `None`
-    /// leaves it as it is.
+    /// Creates a cursor, moves it, or sets what it keeps. The arguments are those of a
+    /// [`CursorChange`].
     ///
     /// # Errors
     /// [`Invalid`](crate::ErrorKind::Invalid) if the cursor has another mode, or the offset is past the
@@ -113,29 +113,30 @@ impl Client {
         to: Option<CursorPlace>,
         hold: Option<CursorHold>,
     ) -> Result<CursorInfo> {
-        self.set_cursor_of(log, None, cursor, mode, to, hold).await
+        self.change_cursor(log, cursor, &CursorChange { mode, to, hold, unset: Vec::new() }, None)
+            .await
     }
 
-    /// Like [`Self::set_cursor`]. If `incarnation` is given, only that incarnation of the log is changed.
+    /// Like [`Self::set_cursor`], and can remove one limit of the hold. If `incarnation` is given, only that incarnation of the log is changed.
     ///
     /// # Errors
     /// The same, and [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation.
-    pub async fn set_cursor_of(
+    pub async fn change_cursor(
         &self,
         log: &str,
-        incarnation: Option<u64>,
         cursor: &str,
-        mode: CursorMode,
-        to: Option<CursorPlace>,
-        hold: Option<CursorHold>,
+        change: &CursorChange,
+        incarnation: Option<u64>,
     ) -> Result<CursorInfo> {
         let request = wire::SetCursorRequest {
             log: log.to_owned(),
             cursor: cursor.to_owned(),
             incarnation,
-            mode: mode.to_wire(),
-            to: to.map(CursorPlace::to_wire),
-            hold: hold.map(|hold| wire::CursorHold {
+            mode: change.mode.to_wire(),
+            to: change.to.map(CursorPlace::to_wire),
+            unset: (!change.unset.is_empty())
+                .then(|| crate::retention::unset_to_wire(&change.unset)),
+            hold: change.hold.map(|hold| wire::CursorHold {
                 max_bytes: hold.max_bytes,
                 max_age_ms: hold.max_age.map(ms),
             }),

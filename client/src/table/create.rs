@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use quorate_proto::v1 as wire;
+use quorate_proto::v1::{self as wire, LimitKind};
 
+use super::expiry::ttl_ms;
 use crate::{
     attributes::Attributes,
     call::{Call, rpc},
@@ -11,7 +12,7 @@ use crate::{
     consistency::Level,
     errors::Result,
     logs::{CreatedLog, LogInfo, LogOptions, present},
-    retention::RetentionPolicy,
+    retention::{RetentionPolicy, unset_to_wire},
     retry::Safety,
 };
 
@@ -40,6 +41,17 @@ impl From<&wire::TableLimits> for TableLimits {
         let keep_deletions = limits.keep_deletions_ms.map(Duration::from_millis);
         Self { max_bytes: limits.max_bytes, keep_deletions }
     }
+}
+
+/// A change of a table's limits. Those that it doesn't name stay as they are.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TableLimitsChange {
+    /// The limits to set. `None` sets nothing.
+    pub set: TableLimits,
+    /// Sets the [default time to live](Client::set_default_ttl).
+    pub default_ttl: Option<Duration>,
+    /// The limits to return to their defaults.
+    pub unset: Vec<LimitKind>,
 }
 
 /// Settings of a new table, for [`Client::create_table`].
@@ -101,33 +113,38 @@ impl Client {
         self.create(name, &log, retention.as_ref(), limits, attributes).await
     }
 
-    /// Replaces a table's limits, and keeps its default time to live.
-    /// If `incarnation` is given, only that incarnation is changed.
+    /// Sets the given limits of a table, and keeps its others.
     ///
     /// # Errors
-    /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
-    /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the table has another incarnation
-    /// - [`Invalid`](crate::ErrorKind::Invalid) if the log is not a table, or if a limit is not valid
+    /// The same as [`Self::change_table_limits`].
     pub async fn set_table_limits(
         &self,
         name: &str,
         limits: &TableLimits,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        self.send_table_limits(name, limits, None, incarnation).await
+        let change = TableLimitsChange { set: *limits, ..TableLimitsChange::default() };
+        self.change_table_limits(name, &change, incarnation).await
     }
 
-    pub(super) async fn send_table_limits(
+    /// Sets and removes the named limits of a table in one step, and keeps its others.
+    /// If `incarnation` is given, only that incarnation is changed.
+    ///
+    /// # Errors
+    /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
+    /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the table has another incarnation
+    /// - [`Invalid`](crate::ErrorKind::Invalid) if the log is not a table, or if a limit is not valid
+    pub async fn change_table_limits(
         &self,
         name: &str,
-        limits: &TableLimits,
-        default_ttl_ms: Option<u64>,
+        change: &TableLimitsChange,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        let limits = Some(wire::TableLimits { default_ttl_ms, ..limits.to_wire() });
+        let default_ttl_ms = change.default_ttl.map(ttl_ms).transpose()?;
         let request = wire::SetTableLimitsRequest {
             name: name.to_owned(),
-            limits,
+            limits: Some(wire::TableLimits { default_ttl_ms, ..change.set.to_wire() }),
+            unset: Some(unset_to_wire(&change.unset)),
             incarnation,
             ..Default::default()
         };

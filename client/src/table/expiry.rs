@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Table, TableLimits, TableOptions};
+use super::{Table, TableLimitsChange, TableOptions};
 use crate::{
     append::Appended,
     attributes::Attributes,
@@ -57,20 +57,16 @@ impl Client {
     /// are older, and have no time to live of their own, are deleted at once.
     ///
     /// # Errors
-    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`].
+    /// The same as [`Self::change_table_limits`].
     pub async fn set_default_ttl(
         &self,
         name: &str,
         ttl: Option<Duration>,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        let wanted = ttl.map(ttl_ms).transpose()?;
-        let (log, _) = self.describe_log(name, &Consistency::linearizable()).await?;
-        let limits = log.table.as_ref().and_then(|table| table.limits.as_ref());
-        let limits = limits.map(TableLimits::from).unwrap_or_default();
-        let incarnation = incarnation.or(Some(log.incarnation));
-        let change = wanted.or(log.default_ttl_ms().map(|_| 0));
-        self.send_table_limits(name, &limits, change, incarnation).await
+        let unset = ttl.is_none().then_some(crate::LimitKind::DefaultTtl).into_iter().collect();
+        let change = TableLimitsChange { default_ttl: ttl, unset, ..TableLimitsChange::default() };
+        self.change_table_limits(name, &change, incarnation).await
     }
 
     /// Turns the expiry of a table's rows on or off. A restore leaves it off. Rows go on aging meanwhile,
@@ -94,6 +90,7 @@ impl Client {
             limits: log.table.and_then(|table| table.limits),
             incarnation: incarnation.or(Some(log.incarnation)),
             cleanup: None,
+            unset: None,
             expiry: Some(on),
         };
         self.change_table(name, request).await

@@ -53,7 +53,7 @@ mod writers;
 use std::sync::Arc;
 
 pub use cache::Cache;
-pub use create::{TableLimits, TableOptions};
+pub use create::{TableLimits, TableLimitsChange, TableOptions};
 pub use follow::{Follow, FollowEvent, Follower};
 pub use get::{Found, FoundMany};
 pub use prefix::DeletedRows;

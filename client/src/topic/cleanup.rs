@@ -4,9 +4,11 @@ use quorate_proto::v1::{self as wire, Cleanup, CleanupPolicy};
 
 use super::{Topic, limits::Limits, settings::MIN_COMPACTION_LAG_MS};
 use crate::{
-    Attributes, Client, CreatedLog, Error, LogInfo, LogOptions, RetentionPolicy,
+    Attributes, Client, CreatedLog, Error, LimitKind, LogInfo, LogOptions, Retention,
+    RetentionChange, RetentionPolicy,
     call::{Call, rpc},
     retry::Safety,
+    table::TableLimits,
 };
 
 /// Creates a log with the topic's limits, unless one of its kind has the name.
@@ -36,12 +38,34 @@ pub(super) async fn limit(client: &Client, topic: &Topic, log: &LogInfo) -> Resu
     }
     let incarnation = Some(log.incarnation);
     if let Some(limits) = wanted.table.filter(|_| wanted.table != has.table) {
+        // The topic's settings decide no other limit of a table.
+        let limits = TableLimits { max_bytes: None, ..limits };
         client.set_table_limits(&log.name, &limits, incarnation).await?;
     }
     if wanted.retention != has.retention {
-        client.set_retention_policy(&log.name, wanted.retention.as_ref(), incarnation).await?;
+        let old = has.retention.unwrap_or_default().limits;
+        let new = wanted.retention.unwrap_or_default().limits;
+        client.change_retention(&log.name, &change_between(old, new), incarnation).await?;
     }
     Ok(())
+}
+
+/// Names only the limits that differ, so that it undoes no concurrent change of the others. A topic's
+/// settings never affect more than these three.
+fn change_between(old: Retention, new: Retention) -> RetentionChange {
+    let set = Retention {
+        max_age: new.max_age.filter(|_| new.max_age != old.max_age),
+        max_bytes: new.max_bytes.filter(|_| new.max_bytes != old.max_bytes),
+        max_records: new.max_records.filter(|_| new.max_records != old.max_records),
+        ..Retention::default()
+    };
+    let removed = [
+        (LimitKind::MaxAge, old.max_age.is_some() && new.max_age.is_none()),
+        (LimitKind::MaxBytes, old.max_bytes.is_some() && new.max_bytes.is_none()),
+        (LimitKind::MaxRecords, old.max_records.is_some() && new.max_records.is_none()),
+    ];
+    let unset = removed.into_iter().filter_map(|(limit, is_removed)| is_removed.then_some(limit));
+    RetentionChange { set: set.into(), unset: unset.collect() }
 }
 
 /// Sets the policy and the retention in one step, so that no retention that is meant to compact
@@ -50,6 +74,7 @@ async fn set_policy(client: &Client, log: &LogInfo, wanted: Limits) -> Result<()
     let compact = Cleanup { policy: CleanupPolicy::Compact.into(), ..Cleanup::default() };
     let request = wire::SetTableLimitsRequest {
         expiry: None,
+        unset: None,
         name: log.name.clone(),
         limits: wanted.table.map(|limits| limits.to_wire()),
         incarnation: Some(log.incarnation),

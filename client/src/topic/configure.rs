@@ -6,7 +6,7 @@ use super::{
     limits::{self, Limits},
     logs,
     permission::Action,
-    settings::{DEFINITIONS, POLICY, invalid},
+    settings::{DEFINITIONS, LIMITS, POLICY, invalid},
 };
 
 /// What is done to one setting.
@@ -34,7 +34,8 @@ pub struct Edit {
 /// Changes of settings that are checked and stored together.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Change {
-    /// Settings that aren't named get their defaults.
+    /// Settings that aren't named get their defaults, except for those that decide which records are
+    /// deleted, such as `retention.ms` and `cleanup.policy`.
     pub replaces: bool,
     /// They are applied in order.
     pub edits: Vec<Edit>,
@@ -59,7 +60,8 @@ impl Change {
             Ok::<(), TopicError>(())
         };
         if self.replaces {
-            DEFINITIONS.iter().try_for_each(|(name, ..)| reset(&mut changed, name))?;
+            let mut others = DEFINITIONS.iter().filter(|(name, ..)| !LIMITS.contains(name));
+            others.try_for_each(|(name, ..)| reset(&mut changed, name))?;
         }
         for Edit { name, operation } in &self.edits {
             changed.disinherit(name);
@@ -178,7 +180,7 @@ impl Topics {
     /// A retention of partition 0 that the change would give to other partitions without naming it.
     async fn unnamed_difference(&self, topic: &Topic, change: &Change) -> Option<Difference> {
         // During an interrupted change, the partitions differ for that reason.
-        if change.replaces || topic.applying || topic.partitions == 1 {
+        if topic.applying || topic.partitions == 1 {
             return None;
         }
         let is_named = |setting| change.edits.iter().any(|edit| edit.name == setting);
@@ -213,7 +215,7 @@ mod tests {
         let set = |name, value: &str| edit(name, Operation::Set(value.to_owned()));
         for (topic, replaces, edits, applying) in [
             (&log, false, vec![set("segment.ms", "1")], Some(false)),
-            (&log, true, vec![set("segment.ms", "1")], Some(true)),
+            (&log, true, vec![set("segment.ms", "1")], Some(false)),
             (&log, false, vec![set("retention.ms", "5")], Some(true)),
             (&log, false, vec![edit("flush.days", Operation::Reset)], None),
             (
@@ -224,7 +226,7 @@ mod tests {
             ),
             (&table, false, vec![set("segment.ms", "1")], Some(true)),
             (&table, false, vec![set("retention.ms", "1")], Some(false)),
-            (&table, true, vec![], Some(true)),
+            (&table, true, vec![], Some(false)),
             (&foreign, true, vec![], Some(false)),
             (&table, false, vec![set(POLICY, "delete")], Some(true)),
             (&log, false, vec![set(POLICY, "compact")], Some(true)),

@@ -234,6 +234,11 @@ impl Defaults {
             true => Self { id: self.id.clone(), ..Self::default() },
             false => self.clone(),
         };
+        for limit in settings::LIMITS {
+            if let Some(value) = self.for_topics.given(limit) {
+                changed.for_topics.set(limit, value)?;
+            }
+        }
         for Edit { name, operation } in &change.edits {
             changed.edit(name, operation)?;
         }

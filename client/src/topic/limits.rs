@@ -91,8 +91,7 @@ impl Bounds {
         let mut policy = policy.unwrap_or_default();
         policy.limits.max_age = self.age_ms.map(Duration::from_millis);
         policy.limits.max_bytes = self.bytes;
-        let unlimited = Retention { on_full: policy.limits.on_full, ..Retention::default() };
-        (policy != unlimited.into()).then_some(policy)
+        (policy != RetentionPolicy::default()).then_some(policy)
     }
 }
 

@@ -10,8 +10,8 @@ use super::{
     start::{WholeTopic, find_bookmark},
 };
 use crate::{
-    Consistency, CursorInfo, CursorMode, CursorPlace, Effect, ErrorKind, LogInfo, Result,
-    read_progress::Start,
+    Consistency, CursorChange, CursorInfo, CursorMode, CursorPlace, Effect, ErrorKind, LogInfo,
+    Result, read_progress::Start,
 };
 
 /// Where [`Topics::rewind`] moves a cursor.
@@ -22,7 +22,7 @@ pub enum Rewind {
     Oldest,
     /// After the newest record.
     End,
-    /// The first record with this timestamp or a later one, or else the end.
+    /// The first record with this timestamp or a later one, or else the end. A time in the future is refused.
     TimestampMs(u64),
 }
 
@@ -47,6 +47,7 @@ impl Topics {
         to: Rewind,
     ) -> BoxFuture<'a, Result<Vec<CursorInfo>>> {
         Box::pin(async move {
+            refuse_future(to)?;
             self.check(Action::Configure, name, 0).await?;
             let whole = &self.whole(name, &Consistency::linearizable()).await?;
             if whole.topic.partitions > 1 {
@@ -58,16 +59,9 @@ impl Topics {
                 let Move { mode, place } = moves[index as usize];
                 Box::pin(async move {
                     let incarnation = Some(log.incarnation);
-                    let client = &whole.client;
-                    let set = client.set_cursor_of(
-                        &log.name,
-                        incarnation,
-                        cursor,
-                        mode,
-                        Some(place),
-                        None,
-                    );
-                    let set = set.await;
+                    let change = CursorChange { mode, to: Some(place), ..CursorChange::default() };
+                    let set =
+                        whole.client.change_cursor(&log.name, cursor, &change, incarnation).await;
                     if !set.as_ref().is_err_and(|error| error.effect() == Effect::None) {
                         has_moved.store(true, Ordering::Relaxed);
                     }
@@ -85,6 +79,20 @@ impl Topics {
                 error.with_message(message).with_effect(Effect::Unknown)
             })
         })
+    }
+}
+
+/// A time in the future would move the cursor to the end, past all records that it has not processed.
+fn refuse_future(to: Rewind) -> Result<()> {
+    /// How far a record's timestamp may be ahead of this machine's clock.
+    const MAX_SKEW_MS: u64 = 60_000;
+    match to {
+        Rewind::TimestampMs(ms) if ms > crate::runtime::Moment::now().unix_ms() + MAX_SKEW_MS => {
+            Err(crate::Error::invalid(
+                "the time is in the future; to skip all records, move the cursor to the end",
+            ))
+        }
+        _ => Ok(()),
     }
 }
 

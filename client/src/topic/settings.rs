@@ -40,6 +40,10 @@ pub const TIMESTAMP_TYPE: &str = "message.timestamp.type";
 pub(super) const DOWNCONVERSION: &str = "message.downconversion.enable";
 pub(super) const FORMAT_VERSION: &str = "message.format.version";
 
+/// The settings that decide which records are deleted. Only a change that names one of them changes it.
+pub(super) const LIMITS: [&str; 5] =
+    [POLICY, RETENTION_MS, RETENTION_BYTES, DELETE_RETENTION_MS, MIN_COMPACTION_LAG_MS];
+
 /// All settings together have to fit into a log's attributes.
 const MAX_VALUE_BYTES: usize = 1024;
 const INT_MAX: i64 = i32::MAX as i64;
