@@ -253,7 +253,7 @@ macro_rules! commands {
 
 commands! {
     CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel, GiveUpRecords,
-    EndProducer,
+    EndProducer, ExpireProducers,
     SetRetention, Retain,
     ChangeRetention, ChangeTableLimits, ChangeHold,
     SetCleanup, Compact,

@@ -13,6 +13,7 @@
 //! | producer | `P` incarnation, producer id                                    | [`crate::producers`] head       |
 //! | chunk    | `Q` incarnation, producer id, slot u8                           | [`crate::producers`] chunk      |
 //! | expiry   | `X` incarnation, bucket, producer id                            | empty                        |
+//! | expiry   | `X` incarnation, bucket, 16 × 0xff, offset, producer id         | empty, for a producer with one append |
 //! | mark     | `D` log index                                                   | [`crate::values::DigestMark`]|
 //! | term     | `T` log index of the first entry of a term                      | the term, u64 big-endian     |
 //! | history  | `@` log index of the first command of a term                    | its [`crate::history`] mark  |
@@ -65,6 +66,7 @@ use smallvec::SmallVec;
 
 use crate::{
     codec::{Input, Malformed, put_varint},
+    producers::Listing,
     types::{Incarnation, LogIndex, Offset, ProducerId, TimestampMs},
 };
 
@@ -89,6 +91,8 @@ pub const PRODUCER: u8 = b'P';
 pub const CHUNK: u8 = b'Q';
 /// Table of producers by expiry.
 pub const EXPIRY: u8 = b'X';
+/// All that is stored of producers.
+pub const OF_PRODUCERS: [u8; 3] = [PRODUCER, CHUNK, EXPIRY];
 /// Table of digest marks.
 pub const MARK: u8 = b'D';
 /// Table of terms by their first entry.
@@ -619,23 +623,44 @@ pub fn expiry_from(incarnation: Incarnation, bucket: u64) -> Key {
     key(EXPIRY, [incarnation.0, bucket])
 }
 
-/// Key of a producer's expiry entry.
+/// In a bucket, the entries by offset follow those of all ids.
+const LAST_ID: [u8; 16] = [0xff; 16];
+
+/// The lowest key that an expiry entry of `bucket` with this offset can have.
 #[must_use]
-pub fn expiry(incarnation: Incarnation, bucket: u64, id: ProducerId) -> Key {
+pub fn expiry_by_offset(incarnation: Incarnation, bucket: u64, offset: Offset) -> Key {
     let mut key = expiry_from(incarnation, bucket);
-    key.extend_from_slice(&id.0);
+    key.extend_from_slice(&LAST_ID);
+    key.extend_from_slice(&offset.0.to_be_bytes());
     key
 }
 
-/// The log, the bucket and the producer in the key of an expiry entry.
+/// Key of a producer's expiry entry.
+#[must_use]
+pub fn expiry(incarnation: Incarnation, listing: &Listing) -> Key {
+    let mut key = match listing.offset {
+        Some(offset) => expiry_by_offset(incarnation, listing.bucket, offset),
+        None => expiry_from(incarnation, listing.bucket),
+    };
+    key.extend_from_slice(&listing.id.0);
+    key
+}
+
+/// The log and the entry in the key of an expiry entry.
 ///
 /// # Errors
 /// [`Malformed`] if it is none.
-pub fn parse_expiry(key: &[u8]) -> Result<(Incarnation, u64, ProducerId), Malformed> {
+pub fn parse_expiry(key: &[u8]) -> Result<(Incarnation, Listing), Malformed> {
     let mut input = fields(key, EXPIRY, "not the key of an expiry entry")?;
-    let parsed = (Incarnation(input.u64_be()?), input.u64_be()?, ProducerId(input.array()?));
+    let incarnation = Incarnation(input.u64_be()?);
+    let bucket = input.u64_be()?;
+    let mut listing = Listing { bucket, offset: None, id: ProducerId(input.array()?) };
+    if listing.id.0 == LAST_ID && !input.0.is_empty() {
+        listing.offset = Some(Offset(input.u64_be()?));
+        listing.id = ProducerId(input.array()?);
+    }
     input.end()?;
-    Ok(parsed)
+    Ok((incarnation, listing))
 }
 
 /// Key of a log that has to be checked at the time `due`.
@@ -712,9 +737,25 @@ mod tests {
         assert!(after_incarnation(BATCH, Incarnation(7)) > at(u64::MAX, u64::MAX).key());
         assert_eq!(BatchKey::parse(&at(3, 4).key()), Ok(at(3, 4)));
         assert!(!at(3, 4).key().spilled(), "the key of a batch is kept in place");
-        let id = ProducerId([0xff; 16]);
-        assert!(expiry(Incarnation(7), 3, id) < expiry_from(Incarnation(7), 4));
-        assert_eq!(parse_expiry(&expiry(Incarnation(7), 3, id)), Ok((Incarnation(7), 3, id)));
+    }
+
+    #[test]
+    fn expiry_entries_are_sorted_by_hour_and_then_by_offset() {
+        let log = Incarnation(7);
+        let listings = [
+            (3, None, 0),
+            (3, None, 0xff),
+            (3, Some(0), 0xff),
+            (3, Some(1), 0),
+            (3, Some(u64::MAX), 0xff),
+            (4, None, 0),
+        ];
+        let keys = listings.map(|(bucket, offset, id)| {
+            let listing = Listing { bucket, offset: offset.map(Offset), id: ProducerId([id; 16]) };
+            assert_eq!(parse_expiry(&expiry(log, &listing)), Ok((log, listing)));
+            expiry(log, &listing)
+        });
+        assert!(keys.is_sorted());
     }
 
     #[test]

@@ -144,13 +144,9 @@ limits! {
     /// it keeps those that splits would separate from it first.
     Replicated MAX_TIES_PER_LOG: usize = 64;
 
-    /// Producers that one log remembers. At about 1 KiB each, they take at most 16 MiB.
-    Replicated MAX_PRODUCERS_PER_LOG as "MAX_PRODUCERS_PER_LOG": u64 = 16_384;
-
-    /// Producers that a log forgets at once when it remembers [`MAX_PRODUCERS_PER_LOG`] and a new
-    /// one appends. Finding those that have been idle longest means reading all of them, so one
-    /// search frees capacity for many new producers.
-    Replicated PRODUCERS_EVICTED: usize = 256;
+    /// What each producer and each idempotency key counts in the storage quota of its log's creator, bytes. Their
+    /// number has no other limit.
+    Replicated PRODUCER_BYTES: u64 = 100;
 
     /// Appends remembered of each producer. A client with this many appends in flight can still
     /// learn the offsets of all of them by retrying.
@@ -170,7 +166,7 @@ limits! {
     /// Bytes of batches that such a search reads at a time. A larger batch is read alone.
     Edge SEARCH_PAGE_BYTES: usize = 1024 * 1024;
 
-    /// Time without an append after which a producer is forgotten, milliseconds. It is measured on
+    /// Time without an append after which a producer or an idempotency key is forgotten, milliseconds. It is measured on
     /// the group's clock, and rounded up to whole hours. A day is longer than any retry loop and
     /// most outages of a client.
     Replicated PRODUCER_TTL_MS: u64 = 24 * 60 * 60 * 1000;
@@ -179,9 +175,8 @@ limits! {
     /// moves its index entry no more often than this.
     Replicated PRODUCER_BUCKET_MS: u64 = 60 * 60 * 1000;
 
-    /// Expired producers that the first append of a new producer removes. More than one, so that
-    /// the backlog shrinks; only a few, so that apply stays short.
-    Replicated PRODUCER_SWEEP: usize = 16;
+    /// Most expired producers that one step removes. Appends wait for a step.
+    Replicated EXPIRED_PRODUCERS: usize = 512;
 
     /// Longest version string in a command that raises the level, bytes.
     Replicated MAX_VERSION_BYTES: usize = 32;
@@ -332,7 +327,6 @@ const _: () = {
     assert!(MAX_ENTRY_BYTES < u32::MAX as usize, "lengths in an entry are 32 bits");
     assert!(MAX_BATCH_RECORDS < u32::MAX as usize, "a batch's count is 32 bits");
     assert!(PRODUCER_TTL_MS.is_multiple_of(PRODUCER_BUCKET_MS), "the TTL is whole buckets");
-    assert!((PRODUCERS_EVICTED as u64) < MAX_PRODUCERS_PER_LOG, "most producers stay");
     assert!(MAX_VERSION_BYTES <= u8::MAX as usize, "a version's length is one byte");
     assert!(PRODUCER_WINDOW.is_multiple_of(crate::producers::CHUNK), "the window is whole chunks");
 };

@@ -83,6 +83,8 @@ pub enum Accepted {
     Forked(LogIndex),
     /// The log, and whether it knew the producer.
     ProducerEnded(Incarnation, bool),
+    /// The number of expired producers whose rows were removed.
+    ProducersExpired(u64),
     /// The revision of the table of principals that is in force, and where the audit record went, if
     /// there is one.
     AccessSet(AccessRevision, Vec<Appended>),
@@ -296,8 +298,7 @@ pub enum Refused {
     /// The producer has appended with a higher epoch of its own.
     #[error("this producer has appended to log {log:?} with the higher epoch {current}")]
     ProducerFenced { log: LogName, current: u32 },
-    /// The log remembers as many producers as it may. Only in groups of the first level: later ones
-    /// forget the producers that have been idle longest.
+    /// Only the outcome of entries of the first level ([`crate::producers::limited`]).
     #[error("log {log:?} remembers {limit} live producers, which is the limit")]
     TooManyProducers { log: LogName, limit: u64 },
     /// The trim offset is past the log's end.
@@ -408,7 +409,7 @@ pub enum Refused {
     NoRoom {
         /// The principal that created the log, or one of its sponsors.
         owner: String,
-        /// Bytes of the batches in all its logs.
+        /// Bytes of the batches, rows and producers in all its logs.
         stored_bytes: u64,
         limit: u64,
         /// What the command would add, if that alone exceeds the limit.

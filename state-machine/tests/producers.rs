@@ -1,4 +1,4 @@
-//! A log with the highest number of producers accepts new ones. It forgets exactly those that have
+//! Below level 16, a log with the highest number of producers accepts new ones. It forgets exactly those that have
 //! been idle longest.
 
 use quorate_state_machine::{
@@ -8,9 +8,9 @@ use quorate_state_machine::{
     command::{AppendPart, Command, CreateLog, RaiseLevel},
     entry::EntryBuilder,
     level::FormatLevel,
-    limits::{MAX_PRODUCERS_PER_LOG, PRODUCERS_EVICTED},
     memory::Memory,
     outcome::{Accepted, Outcome, Refused},
+    producers::limited,
     types::{Batch, LogIndex, LogName, LogPoint, ProducerId, Sequence, Term, TimestampMs},
 };
 
@@ -106,8 +106,8 @@ fn is_new(outcome: &Outcome) -> bool {
     matches!(&outcome.result, Ok(Accepted::Appended(parts)) if !parts[0].deduplicated)
 }
 
-const FULL: u64 = MAX_PRODUCERS_PER_LOG;
-const EVICTED: u64 = PRODUCERS_EVICTED as u64;
+const FULL: u64 = limited::MAX_PRODUCERS;
+const EVICTED: u64 = limited::EVICTED as u64;
 
 #[test]
 fn the_producer_that_was_idle_longest_is_evicted() {

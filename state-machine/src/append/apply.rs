@@ -26,13 +26,13 @@ use crate::{
     entry::PartHeader,
     keys::BatchKey,
     level::FormatLevel,
-    limits::MAX_PRODUCERS_PER_LOG,
     mirror,
     outcome::{Appended, Refused},
     planted,
     producers::{
-        Head, Order, Remembered,
+        self, Head, Order, Remembered,
         apply::{First, Writer, lookup, remember},
+        limited,
     },
     record_times,
     retention::{self, savings},
@@ -173,10 +173,16 @@ fn over_quota<V: View>(
 ) -> Result<Option<Done<Vec<Appended>>>, ViewError> {
     let mut wanted: BTreeMap<&PrincipalName, (u64, &LogMeta)> = BTreeMap::new();
     for (part, verdict) in parts.iter().zip(verdicts) {
-        if let Verdict::New { log, rows, .. } = verdict
+        if let Verdict::New { log, rows, producer } = verdict
             && let Some(owner) = &log.owner
         {
-            let charge = rows.charge(log, part.plain_len() as u64, session.group.level);
+            let level = session.group.level;
+            let mut charge = rows.charge(log, part.plain_len() as u64, level);
+            // A deletion that is free stays so, whoever sends it.
+            if charge > 0 && producer.as_ref().is_some_and(|writer| writer.first == First::Unknown)
+            {
+                charge += producers::charge(level);
+            }
             wanted.entry(owner).or_insert((0, log)).0 += charge;
         }
     }
@@ -336,15 +342,11 @@ fn conditions<V: View>(
         if let Order::Gap { expected } = order {
             return Ok(Some(match first {
                 First::No => Refused::SequenceGap { log: name(), got, expected },
-                First::Unknown | First::Expired(_) => Refused::ProducerUnknown { log: name(), got },
+                First::Unknown | First::Expired => Refused::ProducerUnknown { log: name(), got },
             }));
         }
-        if first == First::Unknown
-            && !session.has(FormatLevel::V0_7)
-            && log.producers >= MAX_PRODUCERS_PER_LOG
-            && session.expired(log.incarnation, 1)?.is_empty()
-        {
-            let limit = MAX_PRODUCERS_PER_LOG;
+        if first == First::Unknown && limited::is_full(session, log)? {
+            let limit = limited::MAX_PRODUCERS;
             return Ok(Some(Refused::TooManyProducers { log: name(), limit }));
         }
         if got.0 == u64::MAX {

@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Range,
+    ops::{ControlFlow, Range},
 };
 
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use crate::{
     lost::Placeholders,
     mirror::Link,
     planted,
-    producers::Head,
+    producers::{self, Head},
     table::{compaction::schedule, expiry},
     types::{Incarnation, LogIndex, LogName, LogPoint, Offset, ProducerId, Term, TimestampMs},
     values::{DigestMark, GroupMeta, LogMeta, MarkedLog},
@@ -51,6 +51,8 @@ pub(crate) struct Session<'v, V> {
     pub(crate) copied_bytes: usize,
     /// Tables whose rows in the view this session has deleted.
     pub(crate) cleared_tables: BTreeSet<Incarnation>,
+    /// Logs whose producers in the view this session has deleted.
+    pub(crate) cleared_producers: BTreeSet<Incarnation>,
     /// Logs that are known to be partitions. [`crate::attributes`] maintains this.
     pub(crate) partitions: BTreeSet<Incarnation>,
     /// Batches appended by this session, in order.
@@ -97,6 +99,7 @@ impl<'v, V: View> Session<'v, V> {
             rows: BTreeMap::new(),
             copied_bytes: 0,
             cleared_tables: BTreeSet::new(),
+            cleared_producers: BTreeSet::new(),
             partitions: BTreeSet::new(),
             appended: BTreeMap::new(),
             reshaped: BTreeMap::new(),
@@ -236,7 +239,8 @@ impl<'v, V: View> Session<'v, V> {
             if let Some(log) = log
                 && let Some(owner) = &log.owner
             {
-                let bytes = i64::try_from(log.owned_bytes()).expect("disks are smaller");
+                let bytes =
+                    i64::try_from(log.owned_bytes(self.group.level)).expect("disks are smaller");
                 *self.stored.entry(owner.clone()).or_default() += sign * bytes;
             }
         }
@@ -268,6 +272,13 @@ impl<'v, V: View> Session<'v, V> {
         }
     }
 
+    /// Deletes all producers of a log that stays.
+    pub(crate) fn clear_producers(&mut self, incarnation: Incarnation) {
+        self.delete_rows_of(incarnation, &keys::OF_PRODUCERS);
+        self.producers.retain(|(of, _), _| *of != incarnation);
+        self.cleared_producers.insert(incarnation);
+    }
+
     pub(crate) fn producer(
         &mut self,
         incarnation: Incarnation,
@@ -275,6 +286,7 @@ impl<'v, V: View> Session<'v, V> {
     ) -> Result<Option<&Head>, ViewError> {
         if !self.producers.contains_key(&(incarnation, id)) {
             let row = self.view.get(&keys::producer(incarnation, id))?;
+            let row = row.filter(|_| !self.cleared_producers.contains(&incarnation));
             let head = row.map(|row| Head::decode(&row)).transpose();
             let value = head.map_err(ViewError::damaged("a producer's row"))?;
             self.producers.insert((incarnation, id), Cached { value, dirty: false });
@@ -292,7 +304,7 @@ impl<'v, V: View> Session<'v, V> {
         self.changes += 1;
     }
 
-    /// Bytes of the batches in all logs that a principal created.
+    /// Bytes of the batches, rows and producers in all logs that a principal created.
     pub(crate) fn stored(&self, owner: &PrincipalName) -> Result<u64, ViewError> {
         let row = self.row(&keys::stored(owner.as_str()))?;
         let bytes = row.map(|row| row.as_ref().try_into().map(u64::from_le_bytes)).transpose();
@@ -302,7 +314,35 @@ impl<'v, V: View> Session<'v, V> {
         bytes.checked_add_signed(change).ok_or_else(|| wrong("less than nothing"))
     }
 
-    /// Stores what has changed of it. To be called once, at the end.
+    /// Charges the owners of all stored logs for what the group's level counts in addition to `earlier_level`. Logs
+    /// that have moved to another group count too, until they are deleted here.
+    pub(crate) fn recount_stored(&mut self, earlier_level: FormatLevel) -> Result<(), ViewError> {
+        let level = self.group.level;
+        if producers::charge(level) == producers::charge(earlier_level) {
+            return Ok(());
+        }
+        let mut recount = |log: &LogMeta| {
+            if let Some(owner) = &log.owner {
+                let more = log.owned_bytes(level) - log.owned_bytes(earlier_level);
+                let more = i64::try_from(more).expect("disks are smaller");
+                *self.stored.entry(owner.clone()).or_default() += more;
+            }
+        };
+        self.logs.values().filter_map(|cached| cached.value.as_ref()).for_each(&mut recount);
+        let mut read = Ok(());
+        self.view.scan(&keys::log(""), &keys::after_logs(""), &mut |key, row| {
+            read = keys::parse_log(key).and_then(|name| {
+                if !self.logs.contains_key(name) {
+                    recount(&LogMeta::decode(row)?);
+                }
+                Ok(())
+            });
+            if read.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        read.map_err(ViewError::damaged("the row of a log"))
+    }
+
+    /// Stores what has changed of a principal's bytes. To be called once, at the end.
     pub(crate) fn settle(&mut self) -> Result<(), ViewError> {
         let changed: Vec<_> = self.stored.iter().filter(|(_, change)| **change != 0).collect();
         let rows = changed.into_iter().map(|(owner, _)| {
@@ -382,14 +422,14 @@ impl<'v, V: View> Session<'v, V> {
                     }
                     // Those of the session are added below.
                     if logs.len() < MAX_MARKED_LOGS {
-                        std::ops::ControlFlow::Continue(())
+                        ControlFlow::Continue(())
                     } else {
-                        std::ops::ControlFlow::Break(())
+                        ControlFlow::Break(())
                     }
                 }
                 Err(why) => {
                     damage = Some(ViewError::corrupt("the row of a log", why.0));
-                    std::ops::ControlFlow::Break(())
+                    ControlFlow::Break(())
                 }
             }
         })?;

@@ -143,6 +143,7 @@ impl Replicated for RaiseLevel {
         if level > group.level {
             (group.level, group.version) = (level, version.to_owned());
         }
+        session.recount_stored(earlier_level)?;
         ties::record::begin(session, earlier_level)?;
         crate::mirror::site_local::release_copies(session, earlier_level)?;
         crate::table::compaction::moves::begin_all(session, earlier_level)?;

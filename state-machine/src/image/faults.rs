@@ -24,7 +24,7 @@ pub(super) fn flip_batches(rows: &Memory) -> Memory {
 
 /// A planted fault: without the rows that deduplication needs.
 pub(super) fn forget_producers(rows: &Memory) -> Memory {
-    let tables = [keys::PRODUCER, keys::CHUNK, keys::EXPIRY];
+    let tables = keys::OF_PRODUCERS;
     let forgotten = rows.rows().filter(|(key, _)| key.first().is_some_and(|t| tables.contains(t)));
     let writes = forgotten.map(|(key, _)| Write::Delete(Key::from_slice(key))).collect();
     let mut rest = rows.clone();

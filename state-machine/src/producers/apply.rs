@@ -1,23 +1,17 @@
-//! Which producers a log remembers. It forgets those that end, those that were idle for a day, and,
-//! at its limit, those that have been idle longest.
-
-use std::{
-    collections::BTreeSet,
-    ops::ControlFlow::{Break, Continue},
-};
+//! Which producers a log remembers. It forgets those that end, and those that were idle for a day.
 
 use super::{
-    CHUNK, Counting, Head, Location, Remembered, SLOTS, bucket, decode_chunk, encode_chunk,
-    first_live_bucket,
+    CHUNK, Counting, Head, Listing, Location, Remembered, SLOTS, Search, bucket, decode_chunk,
+    encode_chunk, first_live_bucket, limited,
 };
 use crate::{
     apply::Session,
     clock::Skips,
-    keys::{self, Key, PRODUCER},
+    keys,
     level::FormatLevel,
-    limits::{MAX_PRODUCERS_PER_LOG, PRODUCER_SWEEP, PRODUCER_TTL_MS, PRODUCERS_EVICTED},
+    limits::PRODUCER_TTL_MS,
     planted,
-    types::{Incarnation, Offset, ProducerId, Sequence},
+    types::{Incarnation, Offset, ProducerId, Sequence, TimestampMs},
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -39,8 +33,8 @@ pub(crate) enum First {
     No,
     /// Nothing is stored.
     Unknown,
-    /// An expired head is stored; it is indexed in this bucket.
-    Expired(u64),
+    /// An expired head is stored.
+    Expired,
 }
 
 /// What is remembered of a producer. An expired one is unknown, even while its rows are still
@@ -61,13 +55,13 @@ pub(crate) fn lookup<V: View>(
         return Err(ViewError::corrupt(what, "it appended past the end of its log"));
     }
     Ok(if head.bucket < live {
-        (Head::default(), First::Expired(head.bucket))
+        (Head::default(), First::Expired)
     } else {
         (head.clone(), First::No)
     })
 }
 
-/// Remembers an append. That of a new producer may make the log forget others.
+/// Remembers an append. The caller stores the log.
 pub(crate) fn remember<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
@@ -83,29 +77,25 @@ pub(crate) fn remember<V: View>(
             || log.mirroring.copy.is_some(),
         "a new or expired producer starts at sequence 0, except in a copy"
     );
-    let bucket = bucket(session.now());
-    match first {
-        First::Unknown => {
-            sweep(session, log)?;
-            if session.has(FormatLevel::V0_7) && log.producers >= MAX_PRODUCERS_PER_LOG {
-                evict(session, log)?;
-            }
-            log.producers += 1;
+    if first == First::Unknown {
+        if !session.has(FormatLevel::V0_11) {
+            limited::make_space(session, log)?;
         }
-        First::Expired(old) => session.set_row(keys::expiry(incarnation, old, id), None),
-        First::No if head.bucket != bucket => {
-            session.set_row(keys::expiry(incarnation, head.bucket, id), None);
-        }
-        First::No => {}
+        log.producers += 1;
     }
-    if first != First::No || head.bucket != bucket {
-        session.set_row(keys::expiry(incarnation, bucket, id), Some(bytes::Bytes::new()));
-        head.bucket = bucket;
-    }
+    head.bucket = bucket(session.now());
     if let Some((epoch, sequence)) = counted {
         head.push_counted(epoch, sequence, append);
     } else if let Some((slot, chunk)) = head.push(append) {
         session.set_row(keys::chunk(incarnation, id, slot), Some(chunk.into()));
+    }
+    let listed = session.listing(incarnation, id)?;
+    let listing = Listing::of(id, &head, session.group.level);
+    if listed != Some(listing) {
+        if let Some(listed) = &listed {
+            session.set_row(keys::expiry(incarnation, listed), None);
+        }
+        session.set_row(keys::expiry(incarnation, &listing), Some(bytes::Bytes::new()));
     }
     session.set_producer(incarnation, id, Some(head));
     Ok(())
@@ -146,46 +136,60 @@ pub(crate) fn remember_copied<V: View>(
     remember(session, log, Writer { id, head, first, counted }, append)
 }
 
-/// Deletes what is stored of a few expired producers.
-fn sweep<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) -> Result<(), ViewError> {
-    for (bucket, id) in session.expired(log.incarnation, PRODUCER_SWEEP)? {
-        forget(session, log, bucket, id)?;
-    }
-    Ok(())
-}
-
-/// Forgets the producers that have been idle longest. The offsets of their last appends give the
-/// exact order, whatever the clocks did.
-fn evict<V: View>(session: &mut Session<'_, V>, log: &mut LogMeta) -> Result<(), ViewError> {
-    let mut uses = session.last_uses(log.incarnation)?;
-    if uses.len() > PRODUCERS_EVICTED {
-        uses.select_nth_unstable(PRODUCERS_EVICTED);
-        uses.truncate(PRODUCERS_EVICTED);
-    }
-    uses.into_iter().try_for_each(|(_, bucket, id)| forget(session, log, bucket, id))
-}
-
-/// Forgets the producers that have appended at `offset` or later.
+/// Forgets the producers that have appended at `offset` or later. The caller stores the log.
 pub(crate) fn forget_from<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
     offset: Offset,
 ) -> Result<(), ViewError> {
-    let mut uses = session.last_uses(log.incarnation)?;
-    uses.retain(|(last, ..)| *last >= offset);
-    uses.into_iter().try_for_each(|(_, bucket, id)| forget(session, log, bucket, id))
+    let of = log.incarnation;
+    if offset == Offset(0) && session.has(FormatLevel::V0_11) {
+        session.clear_producers(of);
+        log.producers = 0;
+        return Ok(());
+    }
+    let mut search = Search::new(of, offset..Offset(u64::MAX), TimestampMs(0));
+    loop {
+        let candidates = search.next_page(session)?;
+        if candidates.is_empty() {
+            return Ok(());
+        }
+        for id in candidates {
+            if let Some(head) = session.producer(of, id)?.cloned()
+                && session.last_append(of, id, &head)? >= offset
+            {
+                forget_if_stored(session, log, id)?;
+            }
+        }
+    }
 }
 
+/// Returns the entry that the producer had. The caller stores the log.
+pub(super) fn forget_if_stored<V: View>(
+    session: &mut Session<'_, V>,
+    log: &mut LogMeta,
+    id: ProducerId,
+) -> Result<Option<Listing>, ViewError> {
+    let listing = session.listing(log.incarnation, id)?;
+    if let Some(listing) = &listing {
+        forget(session, log, listing)?;
+    }
+    Ok(listing)
+}
+
+/// Deletes the rows of a listed producer. The caller stores the log.
 pub(super) fn forget<V: View>(
     session: &mut Session<'_, V>,
     log: &mut LogMeta,
-    bucket: u64,
-    id: ProducerId,
+    listing: &Listing,
 ) -> Result<(), ViewError> {
-    let incarnation = log.incarnation;
-    session.set_row(keys::expiry(incarnation, bucket, id), None);
-    for slot in 0..SLOTS {
-        session.set_row(keys::chunk(incarnation, id, slot as u8), None);
+    let (incarnation, id) = (log.incarnation, listing.id);
+    session.set_row(keys::expiry(incarnation, listing), None);
+    // The first slot is filled first. Most producers have no chunk, and deleting absent rows would leave tombstones.
+    if session.row(&keys::chunk(incarnation, id, 0))?.is_some() {
+        for slot in 0..SLOTS {
+            session.set_row(keys::chunk(incarnation, id, slot as u8), None);
+        }
     }
     session.set_producer(incarnation, id, None);
     log.producers = log.producers.checked_sub(1).ok_or_else(|| {
@@ -203,75 +207,22 @@ impl<V: View> Session<'_, V> {
         first_live_bucket(self.now(), &self.group.skips)
     }
 
-    /// The first `limit` expired producers with their buckets, oldest first.
-    pub(crate) fn expired(
+    /// The offset of a producer's last append.
+    pub(super) fn last_append(
         &self,
         incarnation: Incarnation,
-        limit: usize,
-    ) -> Result<Vec<(u64, ProducerId)>, ViewError> {
-        assert!(limit > 0, "a scan for expired producers has a positive limit");
-        let from = keys::expiry_from(incarnation, 0);
-        let to = keys::expiry_from(incarnation, self.first_live_bucket());
-        let mine = self.rows.range(from.clone()..to.clone());
-        let mut due: BTreeSet<Key> =
-            mine.filter(|(_, row)| row.is_some()).map(|(key, _)| key.clone()).collect();
-        let mut left = limit;
-        self.view.scan(&from, &to, &mut |key, _| {
-            if !self.rows.contains_key(key) {
-                due.insert(Key::from_slice(key));
-                left -= 1;
-            }
-            if left == 0 { Break(()) } else { Continue(()) }
-        })?;
-        due.iter()
-            .take(limit)
-            .map(|key| {
-                let parsed = keys::parse_expiry(key);
-                let (_, bucket, id) = parsed.map_err(ViewError::damaged("an expiry entry"))?;
-                Ok((bucket, id))
-            })
-            .collect()
-    }
-
-    /// The producers of a log, each with the offset of its last append and its bucket in the expiry
-    /// index.
-    pub(crate) fn last_uses(
-        &self,
-        incarnation: Incarnation,
-    ) -> Result<Vec<(Offset, u64, ProducerId)>, ViewError> {
-        let every = (incarnation, ProducerId([0; 16]))..=(incarnation, ProducerId([0xff; 16]));
-        let mine = self.producers.range(every);
-        let mut heads: Vec<(ProducerId, Head)> =
-            mine.filter_map(|((_, id), cached)| Some((*id, cached.value.clone()?))).collect();
-        let from = keys::of_incarnation(PRODUCER, incarnation);
-        let to = keys::after_incarnation(PRODUCER, incarnation);
-        let mut damage = None;
-        self.view.scan(&from, &to, &mut |key, row| {
-            match keys::parse_producer(key).and_then(|(_, id)| Ok((id, Head::decode(row)?))) {
-                Ok((id, _)) if self.producers.contains_key(&(incarnation, id)) => {}
-                Ok(head) => heads.push(head),
-                Err(why) => {
-                    damage = Some(ViewError::corrupt("a producer's row", why.0));
-                    return Break(());
-                }
-            }
-            Continue(())
-        })?;
-        if let Some(damage) = damage {
-            return Err(damage);
+        id: ProducerId,
+        head: &Head,
+    ) -> Result<Offset, ViewError> {
+        if let (Some(_), Some(last)) = (head.counted, head.recent.last()) {
+            return Ok(last.first_offset);
         }
-        let uses = heads.into_iter().map(|(id, head)| {
-            if let (Some(_), Some(last)) = (head.counted, head.recent.last()) {
-                return Ok((last.first_offset, head.bucket, id));
-            }
-            let newest = head.next.checked_sub(1).map(Sequence);
-            let last = newest.map(|newest| self.remembered(incarnation, id, &head, newest));
-            let last = last.transpose()?.flatten().ok_or_else(|| {
-                ViewError::corrupt(format!("producer {id}"), "it has appended nothing")
-            })?;
-            Ok((last.first_offset, head.bucket, id))
-        });
-        uses.collect()
+        let newest = head.next.checked_sub(1).map(Sequence);
+        let last = newest.map(|newest| self.remembered(incarnation, id, head, newest));
+        let last = last.transpose()?.flatten().ok_or_else(|| {
+            ViewError::corrupt(format!("producer {id}"), "it has appended nothing")
+        })?;
+        Ok(last.first_offset)
     }
 
     /// An append that a producer made, if it is still remembered.

@@ -2,14 +2,14 @@
 //! were copied.
 
 use super::{
-    Counting, Head, Remembered, SEQUENCES, all,
-    apply::{First, forget, lookup, remember_copied},
+    Counting, Head, Remembered, SEQUENCES, Search, all,
+    apply::{First, forget_if_stored, lookup, remember_copied},
     put_all,
 };
 use crate::{
     apply::Session,
     codec::{Input, Malformed, Output, put_option, put_varint},
-    keys::{self, PRODUCER},
+    keys,
     limits::{MAX_COPIED_NUMBER, PRODUCER_WINDOW},
     types::{Incarnation, Offset, ProducerId, Sequence},
     values::LogMeta,
@@ -78,8 +78,8 @@ impl ProducerCopy {
         session: &mut Session<'_, V>,
         log: &mut LogMeta,
     ) -> Result<(), ViewError> {
-        if let (head, First::No) = lookup(session, log, self.id)? {
-            forget(session, log, head.bucket, self.id)?;
+        if let (_, First::No) = lookup(session, log, self.id)? {
+            forget_if_stored(session, log, self.id)?;
         }
         let counting = self.epoch.map(|epoch| Counting { epoch, may_resume: false });
         let mut sequence = self.sequence;
@@ -97,26 +97,29 @@ impl ProducerCopy {
     }
 }
 
-/// The live producers of a log that have a remembered append which begins in `offsets`.
+/// The next live producers that have a remembered append which begins in the offsets of `search`, or none at its end.
 pub(crate) fn export<V: View>(
-    view: &V,
-    of: Incarnation,
-    offsets: &std::ops::Range<Offset>,
+    session: &Session<'_, V>,
+    search: &mut Search,
 ) -> Result<Vec<ProducerCopy>, ViewError> {
-    let session = Session::open(view)?;
-    let live = session.first_live_bucket();
-    let from = keys::of_incarnation(PRODUCER, of);
+    search.skip_to(session.first_live_bucket());
     let mut found = Vec::new();
-    for (key, row) in session.scan(&from, &keys::after_incarnation(PRODUCER, of))? {
-        let id = keys::parse_producer(&key).map_err(ViewError::damaged("a producer's key"))?.1;
-        let head = Head::decode(&row).map_err(ViewError::damaged("a producer's row"))?;
-        let is_earlier = head.recent.last().is_some_and(|last| last.first_offset < offsets.start);
-        if head.bucket < live || is_earlier {
-            continue;
+    while found.is_empty() {
+        let candidates = search.next_page(session)?;
+        if candidates.is_empty() {
+            break;
         }
-        let producer = copy_of(&session, of, id, head)?;
-        if producer.appends.iter().any(|append| offsets.contains(&append.first_offset)) {
-            found.push(producer);
+        for id in candidates {
+            let row = session.view.get(&keys::producer(search.of, id))?.unwrap_or_default();
+            let head = Head::decode(&row).map_err(ViewError::damaged("a producer's row"))?;
+            let offsets = &search.offsets;
+            if head.recent.last().is_some_and(|last| last.first_offset < offsets.start) {
+                continue;
+            }
+            let producer = copy_of(session, search.of, id, head)?;
+            if producer.appends.iter().any(|append| offsets.contains(&append.first_offset)) {
+                found.push(producer);
+            }
         }
     }
     Ok(found)

@@ -5,24 +5,42 @@
 //! [`SLOTS`] *chunks* with [`CHUNK`] appends each, and a chunk is written once. So an append
 //! rewrites tens of bytes instead of the whole window.
 //!
-//! A producer expires when its last append has the age [`PRODUCER_TTL_MS`].
-//! Producers are indexed by the hour of their last append, which finds the expired ones. Their rows
-//! are removed later, but only the clock decides whether a producer is still known.
+//! An idempotency key is a producer with one append. It takes a head of about 20 bytes and an entry in the index.
+//!
+//! A producer expires when its last append has the age [`PRODUCER_TTL_MS`], however many others there are. Its rows
+//! are removed later, but only the clock decides whether it is still known.
+//!
+//! | module | what it holds |
+//! |---|---|
+//! | `apply` | remembering and forgetting |
+//! | `index` | producers by the hour of their last append |
+//! | `sweep`, `commands` | how the rows of expired and ended producers are removed |
+//! | `counted` | producers whose sequences count records |
+//! | `copy` | producers that travel to a mirror |
+//! | [`limited`] | the rule of lower format levels |
 
 pub(crate) mod apply;
 pub(crate) mod commands;
 pub(crate) mod copy;
 mod counted;
+mod index;
+pub mod limited;
+mod sweep;
 
 pub(crate) use self::counted::Order;
 pub use self::{
     copy::ProducerCopy,
     counted::{Counted, Counting, SEQUENCES},
+    index::{Listing, Search},
+    sweep::Sweep,
 };
 use crate::{
     clock::Skips,
     codec::{Input, Malformed, put_varint},
-    limits::{COUNTED_WINDOW, PRODUCER_BUCKET_MS, PRODUCER_TTL_MS, PRODUCER_WINDOW},
+    level::FormatLevel,
+    limits::{
+        COUNTED_WINDOW, PRODUCER_BUCKET_MS, PRODUCER_BYTES, PRODUCER_TTL_MS, PRODUCER_WINDOW,
+    },
     types::{Offset, Sequence, TimestampMs},
 };
 
@@ -55,6 +73,11 @@ impl Remembered {
     /// Stands for an append from before the start of a copied log.
     const UNKNOWN: Self =
         Self { first_offset: Offset(0), count: 0, timestamp: TimestampMs(0), crc32c: 0 };
+}
+
+/// The bytes that a producer counts in a storage quota, in a group of this level.
+pub(crate) fn charge(level: FormatLevel) -> u64 {
+    if level >= FormatLevel::V0_11 { PRODUCER_BYTES } else { 0 }
 }
 
 /// The hour of `time`: the bucket of a producer that appends then.
@@ -93,6 +116,14 @@ pub enum Location {
 }
 
 impl Head {
+    /// The offset of its append, if it remembers exactly one.
+    fn only_append(&self) -> Option<Offset> {
+        match self.recent[..] {
+            [only] if self.next == 1 || self.counted.is_some() => Some(only.first_offset),
+            _ => None,
+        }
+    }
+
     /// Where the append with `sequence` is.
     ///
     /// # Panics

@@ -2,10 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    ops::{
-        ControlFlow::{Break, Continue},
-        Range,
-    },
+    ops::ControlFlow::{Break, Continue},
 };
 
 use super::Reader;
@@ -19,8 +16,8 @@ use crate::{
     keys::{self, CURSOR},
     level::FormatLevel,
     outcome::LogDescription,
-    producers::{self, ProducerCopy},
-    types::{Offset, WriterEpoch},
+    producers::{self, ProducerCopy, Search},
+    types::WriterEpoch,
     values::LogMeta,
     view::{View, ViewError},
 };
@@ -54,16 +51,14 @@ impl<V: View> Reader<V> {
         archive::row::decode(row.as_deref()).map_err(ViewError::damaged("the row about archives"))
     }
 
-    /// The producers of a log in this view that have a remembered append which begins in `offsets`.
-    pub fn producers_in(
-        &self,
-        log: &LogDescription,
-        offsets: &Range<Offset>,
-    ) -> Result<Vec<ProducerCopy>, ViewError> {
-        if log.producers == 0 || offsets.is_empty() {
-            return Ok(Vec::new());
-        }
-        producers::copy::export(&self.view, log.incarnation, offsets)
+    /// The next producers that a search finds in this view, or none at its end.
+    pub fn next_producers(&self, search: &mut Search) -> Result<Vec<ProducerCopy>, ViewError> {
+        producers::copy::export(&self.session(), search)
+    }
+
+    /// A session over this view, which is never committed.
+    pub(crate) fn session(&self) -> Session<'_, V> {
+        Session::over(&self.view, self.group.clone())
     }
 
     /// `log` is a description from this view.
@@ -100,7 +95,7 @@ impl<V: View> Reader<V> {
             if added.is_ok() { Continue(()) } else { Break(()) }
         })?;
         added.map_err(ViewError::damaged("the row of a cursor"))?;
-        let session = Session::over(&self.view, self.group.clone());
+        let session = self.session();
         for (name, _) in exported.cursors.iter().filter(|(_, copy)| copy.mode == Mode::Shared) {
             let pages = retries::copy::fingerprints(&session, log.incarnation, name.as_str())?;
             exported.pages.extend(pages);
@@ -114,11 +109,7 @@ impl<V: View> Reader<V> {
         log: &LogDescription,
         name: &CursorName,
     ) -> Result<(CursorCopy, Option<Leases>), ViewError> {
-        let page = retries::copy::page(
-            &Session::over(&self.view, self.group.clone()),
-            log.incarnation,
-            name,
-        )?;
+        let page = retries::copy::page(&self.session(), log.incarnation, name)?;
         Ok((page.copy(), page.leases()))
     }
 }

@@ -1,4 +1,4 @@
-//! Compacts the ranges in which a table has deleted many keys.
+//! Compacts the ranges in which a table has deleted many keys, or logs have forgotten many producers.
 //!
 //! RocksDB keeps a tombstone for each deleted key until a compaction drops it, and scans pass all of
 //! them. A table of pending jobs has little else.
@@ -6,13 +6,22 @@
 use std::collections::BTreeMap;
 
 use super::{Store, StoreError, error};
-use crate::keys::{Key, OF_INCARNATION_BYTES};
+use crate::keys::{EXPIRY, Key, OF_INCARNATION_BYTES, PRODUCER, ROW};
 
 /// A scan passes this many tombstones in about a millisecond.
 const HARMLESS: u64 = 4096;
 
 /// A compaction may rewrite this many bytes for each tombstone.
 const BYTES_PER_KEY: u64 = 2048;
+
+/// The same for producers. No scan of apply passes their tombstones, so they wait until about a fifth of the rows are dead.
+const BYTES_PER_PRODUCER: u64 = 256;
+
+/// The start of a key by which deletions are counted. Producers are counted for all logs together, because every log
+/// deletes some.
+fn prefix(key: &[u8]) -> &[u8] {
+    if key[0] == ROW { &key[..OF_INCARNATION_BYTES] } else { &key[..1] }
+}
 
 /// What one table has deleted since its last compaction here.
 #[derive(Clone)]
@@ -27,8 +36,13 @@ struct Deleted {
 pub(super) struct DeletedKeys(BTreeMap<Key, Deleted>);
 
 impl DeletedKeys {
+    /// Whether the deletion of this key is counted.
+    pub(super) fn follows(key: &Key) -> bool {
+        matches!(key.first(), Some(&(ROW | PRODUCER | EXPIRY)))
+    }
+
     pub(super) fn add(&mut self, key: &Key) {
-        let table = Key::from_slice(&key[..OF_INCARNATION_BYTES]);
+        let table = Key::from_slice(prefix(key));
         let new = || Deleted { count: 0, first: key.clone(), last: key.clone() };
         let deleted = self.0.entry(table).or_insert_with(new);
         deleted.count += 1;
@@ -58,8 +72,9 @@ impl Store {
                 file.start_key.as_deref() <= Some(&last) && file.end_key.as_deref() >= Some(&first)
             });
             let bytes: u64 = files.iter().map(|file| file.size as u64).sum();
-            if bytes <= count * BYTES_PER_KEY {
-                self.deleted_keys.lock().forget(&first[..OF_INCARNATION_BYTES]);
+            let bytes_per_key = if first[0] == ROW { BYTES_PER_KEY } else { BYTES_PER_PRODUCER };
+            if bytes <= count * bytes_per_key {
+                self.deleted_keys.lock().forget(prefix(&first));
                 self.compact_to_bottom(&first, &last)?;
             }
         }
@@ -73,7 +88,7 @@ mod tests {
     use crate::{
         keys,
         rocks::StoreOptions,
-        types::Incarnation,
+        types::{Incarnation, ProducerId},
         view::{Write, Writes},
     };
 
@@ -94,5 +109,31 @@ mod tests {
         };
         assert_eq!(tombstones_after(0..10), 10);
         assert_eq!(tombstones_after(10..HARMLESS), 0);
+    }
+
+    #[test]
+    fn the_space_of_expired_producers_and_of_a_deleted_logs_producers_comes_back() {
+        let log = Incarnation(1);
+        let key = |number: u128| keys::producer(log, ProducerId(number.to_be_bytes()));
+        let numbers = 0..50_000;
+        let expiry = numbers.clone().map(|number| Write::Delete(key(number))).collect();
+        let deletion = vec![Write::DeleteRange(
+            keys::of_incarnation(PRODUCER, log),
+            keys::after_incarnation(PRODUCER, log),
+        )];
+        for deletes in [expiry, deletion] {
+            let dir = tempfile::tempdir().unwrap();
+            let store = Store::open(dir.path(), &StoreOptions::default()).unwrap();
+            let rows_after = |writes: Writes| -> u64 {
+                store.write(&writes, &[], &mut Default::default()).unwrap();
+                store.note_garbage(&writes);
+                store.flush().unwrap();
+                store.reclaim().unwrap();
+                store.db.live_files().unwrap().iter().map(|file| file.num_entries).sum()
+            };
+            let puts = numbers.clone().map(|number| Write::Put(key(number), vec![7; 20].into()));
+            assert_eq!(rows_after(Writes(puts.collect())), 50_000);
+            assert_eq!(rows_after(Writes(deletes)), 0);
+        }
     }
 }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::{
-    keys::{self, BATCH, DELETION, Key, OF_INCARNATION_BYTES, ROW},
+    keys::{self, BATCH, CHUNK, DELETION, EXPIRY, Key, OF_INCARNATION_BYTES, PRODUCER, ROW},
     store::Load,
     types::Incarnation,
     view::Write,
@@ -60,9 +60,11 @@ impl Garbage {
         }
     }
 
-    /// Notes a log's rows in the table of `key`. Ignores all but batches and tables' rows, because the rest is small.
+    /// Notes a log's rows in the table of `key`. Ignores all but batches, producers and tables' rows, because the rest is small.
     pub(super) fn add_rewritten(&mut self, key: &[u8]) {
-        if let Some(prefix @ [BATCH | ROW..=DELETION, ..]) = key.get(..OF_INCARNATION_BYTES) {
+        if let Some(prefix @ [BATCH | PRODUCER | CHUNK | EXPIRY | ROW..=DELETION, ..]) =
+            key.get(..OF_INCARNATION_BYTES)
+        {
             self.rewritten.insert(Key::from_slice(prefix));
         }
     }

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::{
-    keys::{BATCH, COMPACTION_DUE, DELETION, DUE, Key, ROW, ROWS_DUE},
+    keys::{BATCH, COMPACTION_DUE, DELETION, DUE, EXPIRY, Key, ROW, ROWS_DUE},
     view::{View, ViewError, Write, Writes},
 };
 
@@ -14,9 +14,12 @@ const MAX_ROWS: usize = 8192;
 
 const MAX_ROW_BYTES: usize = 1024;
 
-/// Apply never reads batches or due logs by key. The rows of users' tables would displace all others.
+/// Apply never reads batches or due logs by key, and expiry entries at most once. The rows of users' tables would displace all others.
 fn is_kept(key: &[u8]) -> bool {
-    !matches!(key.first(), Some(&(BATCH | DUE | ROW..=DELETION | COMPACTION_DUE | ROWS_DUE)))
+    !matches!(
+        key.first(),
+        Some(&(BATCH | DUE | EXPIRY | ROW..=DELETION | COMPACTION_DUE | ROWS_DUE))
+    )
 }
 
 #[expect(

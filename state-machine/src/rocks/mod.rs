@@ -322,7 +322,7 @@ impl Store {
                 {
                     self.replaced_rows.add();
                 }
-                Write::Delete(key) if key.first() == Some(&keys::ROW) => {
+                Write::Delete(key) if DeletedKeys::follows(key) => {
                     self.deleted_keys.lock().add(key)
                 }
                 Write::Put(..) | Write::Delete(_) => {}

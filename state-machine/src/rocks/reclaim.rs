@@ -9,11 +9,15 @@
 
 use std::ops::ControlFlow::{Break, Continue};
 
-use rocksdb::WriteBatch;
+use rocksdb::{Range, WriteBatch};
 
-use super::{Store, StoreError, error, garbage::Round, view::Live};
+use super::{
+    Store, StoreError, error,
+    garbage::{LITTLE, Round},
+    view::Live,
+};
 use crate::{
-    keys::{self, BATCH, Key, OF_TABLE},
+    keys::{self, BATCH, Key, OF_PRODUCERS, OF_TABLE},
     read::Reader,
     store::Load,
     types::{Incarnation, Offset},
@@ -94,7 +98,7 @@ fn all_logs(view: &impl View) -> Result<Vec<Log>, ViewError> {
     Ok(logs)
 }
 
-/// All ranges of batches and of tables' rows that hold nothing live, and may have held something. They are only
+/// All ranges of batches, producers and tables' rows that hold nothing live, and may have held something. They are only
 /// compacted, never deleted: a new log may have its keys in one by then.
 fn unused(all_logs: &[Log]) -> Vec<(Key, Key)> {
     let mut ranges = Vec::new();
@@ -107,9 +111,9 @@ fn unused(all_logs: &[Log]) -> Vec<(Key, Key)> {
         from = keys::after_incarnation(BATCH, log.incarnation);
     }
     ranges.push((from, Key::from_slice(&[BATCH + 1])));
-    for table in OF_TABLE {
+    for table in OF_PRODUCERS.into_iter().chain(OF_TABLE) {
         let mut from = Key::from_slice(&[table]);
-        for log in all_logs.iter().filter(|log| log.is_table) {
+        for log in all_logs.iter().filter(|log| log.is_table || OF_PRODUCERS.contains(&table)) {
             ranges.push((from, keys::of_incarnation(table, log.incarnation)));
             from = keys::after_incarnation(table, log.incarnation);
         }
@@ -140,7 +144,13 @@ impl Store {
     pub(super) fn plan_round(&self, load: Load) -> Result<Plan, StoreError> {
         let file_bytes = self.approximate_disk_bytes();
         let round = self.garbage.lock().take(load, file_bytes);
-        Plan::new(&Live(&self.db), round).map_err(error::view(&self.dir))
+        let mut plan = Plan::new(&Live(&self.db), round).map_err(error::view(&self.dir))?;
+        // Most logs have a few producers, which are not worth a compaction.
+        let is_large = |from: &Key, to: &Key| {
+            self.db.get_approximate_sizes(&[Range::new(from, to)]).iter().sum::<u64>() >= LITTLE
+        };
+        plan.ranges.retain(|(from, to)| !OF_PRODUCERS.contains(&from[0]) || is_large(from, to));
+        Ok(plan)
     }
 
     pub(super) fn delete_trimmed(&self, plan: Plan) -> Result<Vec<(Key, Key)>, StoreError> {

@@ -5,9 +5,11 @@ use crate::{
     access::PrincipalName,
     clock::Aging,
     codec::{Input, Malformed, put_option, put_read_level, put_text, put_varint},
+    level::FormatLevel,
     lineage::Lineage,
     mirror::{Following, Mirroring},
     outcome::LogDescription,
+    producers,
     record_times::RecordTimes,
     retention::{Retained, Retention, savings::Savings},
     table::Table,
@@ -165,9 +167,10 @@ impl LogMeta {
         self.total_bytes - self.trimmed_bytes
     }
 
-    /// What counts against its owner's quota: its batches and its rows.
-    pub(crate) fn owned_bytes(&self) -> u64 {
-        self.stored_bytes() + self.table.as_ref().map_or(0, |table| table.stored_bytes())
+    /// What counts against its owner's quota in a group of this level: its batches, its rows and its producers.
+    pub(crate) fn owned_bytes(&self, level: FormatLevel) -> u64 {
+        let rows = self.table.as_ref().map_or(0, |table| table.stored_bytes());
+        self.stored_bytes() + rows + self.producers * producers::charge(level)
     }
 
     /// See [`LogDescription::rows_from`].

@@ -15,11 +15,11 @@ use quorate_state_machine::{
     level::FormatLevel,
     memory::Memory,
     outcome::{Outcome, Refused},
-    producers::{Counted, Head, Remembered, decode_chunk},
+    producers::{Counted, Head, Listing, Remembered, decode_chunk},
     retention::{OnFull, Retained, Retention},
     types::{
-        Batch, Digest, Incarnation, LogIndex, LogName, LogPoint, Offset, ReadLevel, Term,
-        TimestampMs, WriterEpoch,
+        Batch, Digest, Incarnation, LogIndex, LogName, LogPoint, Offset, ProducerId, ReadLevel,
+        Term, TimestampMs, WriterEpoch,
     },
     values::{DigestMark, GroupMeta, LogMeta, MarkedLog},
     view::{ViewError, Write, Writes},
@@ -160,8 +160,8 @@ fn read_stored(bytes: &[u8]) {
     if let Ok(key) = BatchKey::parse(bytes) {
         assert_eq!(&key.key()[..], bytes);
     }
-    if let Ok((incarnation, bucket, id)) = keys::parse_expiry(bytes) {
-        assert_eq!(&keys::expiry(incarnation, bucket, id)[..], bytes);
+    if let Ok((incarnation, listing)) = keys::parse_expiry(bytes) {
+        assert_eq!(&keys::expiry(incarnation, &listing)[..], bytes);
     }
     if let Ok(name) = keys::parse_log(bytes) {
         assert_eq!(&keys::log(name)[..], bytes);
@@ -253,6 +253,7 @@ fn stored() -> Vec<Vec<u8>> {
             in_topic: true,
         },
     };
+    let listing = Listing { bucket: 2, offset: None, id: ProducerId([7; 16]) };
     let mut rows = vec![
         group.encode(),
         raised.encode(),
@@ -261,7 +262,8 @@ fn stored() -> Vec<Vec<u8>> {
         head.encode(),
         Head { counted: Some(Counted { epoch: 3, records: 27 }), ..head }.encode(),
         chunk,
-        keys::expiry(Incarnation(1), 2, quorate_state_machine::types::ProducerId([7; 16])).to_vec(),
+        keys::expiry(Incarnation(1), &listing).to_vec(),
+        keys::expiry(Incarnation(1), &Listing { offset: Some(Offset(3)), ..listing }).to_vec(),
         keys::log("some/log").to_vec(),
     ];
     // Stored parts with their keys.
@@ -489,6 +491,7 @@ fn of_the_first_level(command: &CommandView<'_>) -> bool {
         | CommandView::SetCleanup(_)
         | CommandView::Compact(_)
         | CommandView::ExpireRows(_)
+        | CommandView::ExpireProducers(_)
         | CommandView::DeleteRows(_)
         | CommandView::SetAttributes(_)
         | CommandView::CommitCursor(_)

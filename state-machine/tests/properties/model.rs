@@ -184,6 +184,7 @@ impl Model {
             | Command::SetCleanup(_)
             | Command::Compact(_)
             | Command::ExpireRows(_)
+            | Command::ExpireProducers(_)
             | Command::DeleteRows(_)
             | Command::SetAttributes(_)
             | Command::CommitCursor(_)

@@ -123,6 +123,7 @@ fn changed(command: &Command, choice: usize) -> Command {
         }
         Command::Retain(Retain { incarnation, .. }) => incarnation.0 = flip(incarnation.0),
         Command::RaiseLevel(RaiseLevel { level, .. }) => level.0 = flip(level.0.into()) as u32,
+        Command::ExpireProducers(step) => step.name = other(&step.name),
         Command::EndProducer(EndProducer { producer, .. }) => producer.0[0] ^= 1,
         Command::As { command, .. } => **command = changed(command, choice),
         Command::SetAccess(change) => change.expected.0 ^= 1,

@@ -66,6 +66,7 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::ProducerEnded(i, known)) => {
             format!("ProducerEnded {}{}", incarnation(*i), if *known { "" } else { ", not known" })
         }
+        Ok(Accepted::ProducersExpired(count)) => format!("ProducersExpired {count}"),
         Ok(Accepted::AccessSet(revision, _)) => format!("AccessSet revision {revision}"),
         Ok(Accepted::Claimed(i, claimed)) => {
             format!("Claimed {} {}", incarnation(*i), got(claimed))
