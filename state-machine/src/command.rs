@@ -27,7 +27,7 @@ pub use crate::{
     cursor::{
         change::ChangeHold,
         commands::*,
-        commit::{CommitCursor, Decided},
+        commit::{CommitCursor, Decided, GroupOwner},
     },
     group::{commands::*, fork::ForkGroup},
     logs::commands::*,

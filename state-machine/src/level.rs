@@ -175,6 +175,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Cursor, 3, FormatLevel::V0_8), // with dead letters
     (Form::Cursor, 4, FormatLevel::V0_8), // with a commit
     (Form::Cursor, 5, FormatLevel::V0_10), // its worker reads compacted records, then another form
+    (Form::Cursor, 6, FormatLevel::V0_11), // its owner, then another form
     (Form::Cursors, 1, FormatLevel::V0_7),
     (Form::Cursors, 2, FormatLevel::V0_10), // with the lease of a lock whose cursor was deleted
     (Form::Archives, 1, FormatLevel::V0_8),

@@ -352,6 +352,12 @@ pub enum Refused {
          but is not one, so the rule about the topic leaves it out; the rule for it is {action}:{log}"
     )]
     NoPartition { principal: String, action: Action, log: String },
+    /// The cursor has another owner, and no rule shares it.
+    #[error(
+        "the cursor {cursor} of log {log} belongs to {owner:?}, so {principal:?} may not use it. \
+         Choose another name, or share the log's cursors with the rule own:{log}"
+    )]
+    ForeignCursor { principal: String, log: LogName, cursor: CursorName, owner: String },
     /// The table of principals was changed concurrently.
     #[error(
         "the table of principals has revision {actual}, not {expected}: it was changed meanwhile"
@@ -660,7 +666,7 @@ impl Refused {
             Self::DuplicateLog(_) => 14,
             Self::Overflow { .. } => 15,
             Self::Undecodable(_) => 16,
-            Self::NotAllowed { .. } | Self::NoPartition { .. } => 17,
+            Self::NotAllowed { .. } | Self::NoPartition { .. } | Self::ForeignCursor { .. } => 17,
             Self::AccessChanged { .. } => 18,
             Self::LastAdministrator => 19,
             Self::TooManyPrincipals { .. } => 20,

@@ -47,7 +47,7 @@ use crate::{
     apply::Session,
     attributes::{self, Attributes},
     clock::Stamp,
-    cursor::{Cursor, CursorName, Jobs, PROGRESS_PREFIX, Scene, retries},
+    cursor::{Cursor, CursorName, Jobs, PROGRESS_PREFIX, Scene, owner, retries},
     keys::{self, BATCH, BatchKey, CURSOR},
     level::FormatLevel,
     outcome::LogDescription,
@@ -64,6 +64,8 @@ use crate::{
 pub struct CursorDescription {
     pub name: CursorName,
     pub cursor: Cursor,
+    /// Its owner may not read the log, so the next principal that uses the cursor takes it.
+    pub has_owner_lapsed: bool,
     /// Records that are unacknowledged.
     pub records: u64,
     /// The same records by their state.
@@ -337,6 +339,10 @@ impl<V: View> Reader<V> {
         mut cursor: Cursor,
     ) -> Result<CursorDescription, ViewError> {
         let now = self.group.led_ms;
+        let has_owner_lapsed = cursor.owner.is_some() && {
+            let mut session = Session::over(&self.view, self.group.clone());
+            owner::current(&mut session, log.name.as_str(), &cursor)?.is_none()
+        };
         // The log may have grown since a commit past its end.
         if let Some((committed, _)) = cursor.committed() {
             cursor.position = committed.min(log.next_offset);
@@ -347,6 +353,7 @@ impl<V: View> Reader<V> {
             return Ok(CursorDescription {
                 name,
                 cursor,
+                has_owner_lapsed,
                 records,
                 jobs,
                 bytes,
@@ -389,7 +396,17 @@ impl<V: View> Reader<V> {
         let records = jobs.unacknowledged();
         // A cursor counts what it has missed only when a worker comes, which may be never.
         let missed = cursor.missed_records.saturating_add(jobs.trimmed);
-        Ok(CursorDescription { name, cursor, records, jobs, bytes, missed, oldest, now })
+        Ok(CursorDescription {
+            name,
+            cursor,
+            has_owner_lapsed,
+            records,
+            jobs,
+            bytes,
+            missed,
+            oldest,
+            now,
+        })
     }
 
     /// Bytes of the batches in all logs of this group that a principal created.

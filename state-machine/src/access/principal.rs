@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     Grant,
-    rules::{Action, Actions, Logs, Rule},
+    rules::{Action, Logs, Rule},
 };
 use crate::{
     limits::check_principal_name,
@@ -253,18 +253,14 @@ impl Principal {
             && self.quotas == Quotas::default()
     }
 
-    /// Its row in the groups other than group 0. Apply needs neither times of issue, labels of logins, revoked
-    /// certificates nor the action `own`, so the copy leaves those out.
+    /// Its row in the groups other than group 0. Apply needs neither times of issue, labels of logins nor revoked
+    /// certificates, so the copy leaves those out.
     #[must_use]
     pub fn copy_for_other_groups(mut self) -> Self {
         for token in &mut self.tokens {
             token.issued = None;
             token.login = None;
         }
-        for rule in &mut self.rules {
-            rule.actions = rule.actions.iter().filter(|action| *action != Action::Own).collect();
-        }
-        self.rules.retain(|rule| rule.actions != Actions::default());
         self.revoked_certificates.clear();
         self
     }

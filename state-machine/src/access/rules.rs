@@ -36,7 +36,7 @@ macro_rules! actions {
 actions! {
     /// Read records, and describe logs and their cursors. No command needs it, so it changes nothing.
     View = 13, "view", true;
-    /// What `view` allows, and consume: create, claim and advance cursors.
+    /// What `view` allows, and consume: create, claim and advance cursors that no other principal owns.
     Read = 0, "read", true;
     /// Append records; end a producer.
     Append = 1, "append", true;
@@ -52,7 +52,8 @@ actions! {
     Configure = 6, "configure", true;
     /// Export logs, write their copies, and change which site writes them.
     Replicate = 11, "replicate", true;
-    /// Use a Kafka group or a transactional id, which is then closed to principals without this action on it.
+    /// Use a log's cursors, whoever owns them. On a Kafka group or a transactional id: use that name, which is then
+    /// closed to principals without this action on it.
     Own = 14, "own", true;
     /// See the cluster's status.
     Observe = 7, "observe", false;

@@ -118,7 +118,8 @@ pub(crate) fn apply<V: View>(
                 let (cursor, why) = (id.name.clone(), "it appears twice in one call".to_owned());
                 return Ok(Done::refused(None, Refused::CursorUse { cursor, why }));
             }
-            cursors.push(or_refuse!(cursor::apply::acknowledge(session, id, ack, true)?));
+            let checked = cursor::apply::acknowledge(session, context.principal, id, ack, true)?;
+            cursors.push(or_refuse!(checked));
         }
         for (id, incarnation, cursor) in &mut cursors {
             cursor::apply::store_worked(session, *incarnation, id.name.as_str(), cursor)?;

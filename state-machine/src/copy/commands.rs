@@ -36,6 +36,8 @@ const COPY_EXPIRING: u8 = 55;
 /// [`COPY_EXPIRING`], with pages of retries among its cursors, or with a schedule. Each log that it
 /// begins is followed by the log that it replaces.
 const COPY_RETRIES: u8 = 74;
+/// [`COPY_RETRIES`], whose cursors may have owners.
+const COPY_OWNERS: u8 = 86;
 
 /// Builds that know only the command's kind can't decode such a form, so no build may.
 pub(crate) const LATER_FORM: Malformed = Malformed("a form of a later level than its command");
@@ -116,6 +118,10 @@ pub(crate) fn put_cursors(out: &mut impl Output, cursors: &[(CursorName, Cursor)
 
 pub(crate) fn has_commit(cursors: &[(CursorName, Cursor)]) -> bool {
     cursors.iter().any(|(_, cursor)| cursor.committed().is_some())
+}
+
+pub(crate) fn has_owner(cursors: &[(CursorName, Cursor)]) -> bool {
+    cursors.iter().any(|(_, cursor)| cursor.owner.is_some())
 }
 
 /// The lowest level that has the forms of these batches and rows, and the additions to these limits.
@@ -248,7 +254,9 @@ impl LogCopy {
         let content = content_level(self.table(), &self.rows, &self.batches);
         let has_pages = self.cursors.iter().any(|(name, _)| name.is_page());
         let has_kafka_state = self.attributes().is_some() || has_commit(&self.cursors);
-        if content >= FormatLevel::V0_10 || has_pages || self.replaces_empty().is_some() {
+        if has_owner(&self.cursors) {
+            COPY_OWNERS
+        } else if content >= FormatLevel::V0_10 || has_pages || self.replaces_empty().is_some() {
             COPY_RETRIES
         } else if content >= FormatLevel::V0_9 || self.has_lineage() {
             COPY_EXPIRING
@@ -301,7 +309,7 @@ impl LogCopy {
         }
         if let Some(begin) = &mut begin {
             (begin.table, begin.attributes) = (table, attributes);
-            if kind == COPY_RETRIES {
+            if kind >= COPY_RETRIES {
                 begin.replaces_empty = input.option()?.map(Incarnation);
             }
         }
@@ -322,6 +330,7 @@ impl Replicated for CopyLogs {
         (COPY_KAFKA, FormatLevel::V0_8),
         (COPY_EXPIRING, FormatLevel::V0_9),
         (COPY_RETRIES, FormatLevel::V0_10),
+        (COPY_OWNERS, FormatLevel::V0_11),
     ];
 
     fn encode(&self, out: &mut impl Output) {

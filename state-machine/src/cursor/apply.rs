@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{Ack, AckRefused, Cursor, Mode, Scene, Span, Start, Summary, retries};
+use super::{Ack, AckRefused, Cursor, Mode, Scene, Span, Start, Summary, owner, retries};
 use crate::{
     access::decided::Limits,
     apply::{Applied, Done, Session},
@@ -178,16 +178,19 @@ pub(super) fn scene<V: View>(session: &Session<'_, V>, log: &LogMeta) -> Scene {
 /// Checks an acknowledgement without storing its result.
 pub(crate) fn acknowledge<'a, V: View, T>(
     session: &mut Session<'_, V>,
+    principal: Option<&str>,
     id: &'a CursorId,
     ack: &Ack,
     strict: bool,
 ) -> Result<Result<Acknowledged<'a>, Done<T>>, ViewError> {
-    settle(session, id, ack.claim, &ack.done, |cursor, scene| cursor.ack(ack, scene, strict))
+    let change = |cursor: &mut Cursor, scene| cursor.ack(ack, scene, strict);
+    settle(session, principal, id, ack.claim, &ack.done, change)
 }
 
 /// Checks what the worker of `claim` reports. `done` are the records that it acknowledges.
 pub(super) fn settle<'a, V: View, T>(
     session: &mut Session<'_, V>,
+    principal: Option<&str>,
     id: &'a CursorId,
     claim: u64,
     done: &[Span],
@@ -202,6 +205,10 @@ pub(super) fn settle<'a, V: View, T>(
         let (log, cursor) = (id.log.clone(), id.name.clone());
         return refuse(Refused::CursorNotFound { log, cursor });
     };
+    if let Some(refused) = owner::check(session, id, &cursor, principal)? {
+        return refuse(refused);
+    }
+    owner::take(session, id, &mut cursor, principal)?;
     let (cursor_name, position) = (id.name.clone(), cursor.position);
     cursor.pass_done();
     let changed = if retries::is_waiting(session, log.incarnation, id.name.as_str(), &cursor, done)?

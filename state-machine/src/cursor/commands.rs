@@ -9,7 +9,7 @@ use super::{
         store_acknowledged, summary, would_trim_unread, wrong_mode,
     },
     codec::{ack, id, mode, put_ack, put_id, put_start, start},
-    lock, mirror, retries,
+    lock, mirror, owner, retries,
 };
 use crate::{
     access::{
@@ -137,6 +137,10 @@ impl Replicated for ClaimRecords {
                 return refuse(Refused::CursorNotFound { log, cursor });
             }
         };
+        if let Some(refused) = owner::check(session, id, &cursor, context.principal)? {
+            return refuse(refused);
+        }
+        owner::take(session, id, &mut cursor, context.principal)?;
         if let Some((mode, _)) = ask.create
             && mode != cursor.mode
         {
@@ -258,8 +262,9 @@ impl Replicated for Acknowledge {
         Permission::all([]).and_cursors([&self.id])
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
-        let acknowledged = or_refuse!(acknowledge(session, &self.id, &self.ack, false)?);
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        let Self { id, ack } = self;
+        let acknowledged = or_refuse!(acknowledge(session, context.principal, id, ack, false)?);
         store_acknowledged(session, acknowledged)
     }
 }
@@ -293,11 +298,12 @@ impl Replicated for Release {
         Permission::all([]).and_cursors([&self.id])
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let release = |cursor: &mut Cursor, scene| {
             cursor.release_untried(self.claim, self.untried_from, scene)
         };
-        let acknowledged = or_refuse!(settle(session, &self.id, self.claim, &[], release)?);
+        let settled = settle(session, context.principal, &self.id, self.claim, &[], release)?;
+        let acknowledged = or_refuse!(settled);
         store_acknowledged(session, acknowledged)
     }
 }
@@ -434,7 +440,7 @@ impl Replicated for DeleteCursor {
         }
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let id = &self.id;
         let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
@@ -442,6 +448,9 @@ impl Replicated for DeleteCursor {
         let exists = found.is_some();
         let refuse = |refused| Ok(Done::refused(Some(&log), refused));
         if let Some(cursor) = &found {
+            if let Some(refused) = owner::check(session, id, cursor, context.principal)? {
+                return refuse(refused);
+            }
             let holds = i64::from(cursor.hold.is_some());
             if let Err(refused) = count(session, &log, &id.log, (-1, -holds), Some(cursor))? {
                 return refuse(refused);

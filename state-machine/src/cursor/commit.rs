@@ -7,12 +7,12 @@ use super::{
     Cursor, KAFKA_PREFIX, Mode,
     apply::{count_new, load, store, summary, would_trim_unread, wrong_mode},
     codec::{id, put_id},
-    mirror,
+    mirror, owner,
 };
 use crate::{
-    access::{Action, Permission, decided::Limits},
+    access::{Action, Permission, PrincipalName, decided::Limits},
     apply::{Applied, Context, Done, Session, or_refuse},
-    codec::{Input, Malformed, Output, put_option, put_sized, put_varint, sized},
+    codec::{Input, Malformed, Output, put_option, put_sized, put_text, put_varint, sized},
     command::{CursorId, Kinds, Replicated, answer},
     level::FormatLevel,
     limits::MAX_CURSOR_STATE_BYTES,
@@ -25,6 +25,8 @@ use crate::{
 const COMMIT: u8 = 40;
 /// [`COMMIT`], followed by [`Decided`].
 const COMMIT_DECIDED: u8 = 72;
+/// [`COMMIT`], followed by an optional [`Decided`] and the group's owner. The empty name stands for none.
+const COMMIT_OF_GROUP: u8 = 85;
 
 /// What a cursor keeps of its last commit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,18 @@ pub struct CommitCursor {
     pub state: Bytes,
     /// `Some`: the offset belongs to a transaction whose commit is decided.
     pub decided: Option<Decided>,
+    pub owner: GroupOwner,
+}
+
+/// Who owns a cursor after a commit. A group's cursors must have one owner, whichever member commits them.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub enum GroupOwner {
+    /// The commit comes from no coordinator. The caller takes a cursor that has no owner.
+    #[default]
+    Unknown,
+    /// A tool sets the offsets of a group that has no owner. The cursor keeps the one that it has, if any.
+    Nobody,
+    Named(PrincipalName),
 }
 
 /// A publisher's commit ([`crate::access::decided`]) is refused only in favour of a later one.
@@ -71,16 +85,35 @@ pub struct Decided {
 answer!(CommitCursor => CursorCommitted(incarnation: Incarnation));
 
 impl Replicated for CommitCursor {
-    const KINDS: Kinds = &[(COMMIT, FormatLevel::V0_8), (COMMIT_DECIDED, FormatLevel::V0_10)];
+    const KINDS: Kinds = &[
+        (COMMIT, FormatLevel::V0_8),
+        (COMMIT_DECIDED, FormatLevel::V0_10),
+        (COMMIT_OF_GROUP, FormatLevel::V0_11),
+    ];
 
     fn encode(&self, out: &mut impl Output) {
-        out.push(if self.decided.is_some() { COMMIT_DECIDED } else { COMMIT });
+        let owner = match &self.owner {
+            GroupOwner::Unknown => None,
+            GroupOwner::Nobody => Some(""),
+            GroupOwner::Named(name) => Some(name.as_str()),
+        };
+        out.push(match (owner, self.decided) {
+            (Some(_), _) => COMMIT_OF_GROUP,
+            (None, Some(_)) => COMMIT_DECIDED,
+            (None, None) => COMMIT,
+        });
         put_id(out, &self.id);
         put_varint(out, self.offset.0);
         put_varint(out, self.epoch);
         put_sized(out, &self.state);
+        if owner.is_some() {
+            out.push(u8::from(self.decided.is_some()));
+        }
         if let Some(decided) = self.decided {
             put_option(out, decided.replaces_epoch);
+        }
+        if let Some(owner) = owner {
+            put_text(out, owner);
         }
     }
 
@@ -94,11 +127,19 @@ impl Replicated for CommitCursor {
         if state.len() > MAX_CURSOR_STATE_BYTES {
             return Err(Malformed("a state that is too long"));
         }
-        let decided = match kind {
-            COMMIT_DECIDED => Some(Decided { replaces_epoch: input.option()? }),
-            _ => None,
+        let is_decided = kind == COMMIT_DECIDED || kind == COMMIT_OF_GROUP && input.flag()?;
+        let decided = match is_decided {
+            true => Some(Decided { replaces_epoch: input.option()? }),
+            false => None,
         };
-        Ok(Self { id, offset, epoch, state: Bytes::copy_from_slice(state), decided })
+        let owner = match (kind == COMMIT_OF_GROUP).then(|| input.text()).transpose()? {
+            None => GroupOwner::Unknown,
+            Some("") => GroupOwner::Nobody,
+            Some(name) => GroupOwner::Named(
+                PrincipalName::new(name).map_err(|_| Malformed("no valid name of a principal"))?,
+            ),
+        };
+        Ok(Self { id, offset, epoch, state: Bytes::copy_from_slice(state), decided, owner })
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -106,14 +147,22 @@ impl Replicated for CommitCursor {
     }
 
     fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
-        let Self { id, offset, epoch, state, decided } = self;
+        let Self { id, offset, epoch, state, decided, .. } = self;
         let limits = Limits::of(session, context.principal, decided.is_some())?;
         let waived = decided.filter(|_| limits == Limits::Waived);
         let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
         let refuse = |refused| Ok(Done::refused(Some(&log), refused));
         let position = log.next_offset.min(*offset);
-        let mut cursor = match load(session, of, name)? {
+        // A publisher commits for a producer whom the coordinator has admitted.
+        let principal = context.principal.filter(|_| waived.is_none());
+        let found = load(session, of, name)?;
+        if let Some(cursor) = &found
+            && let Some(refused) = owner::check(session, id, cursor, principal)?
+        {
+            return refuse(refused);
+        }
+        let mut cursor = match found {
             Some(cursor) if cursor.mode != Mode::Ordered => {
                 if waived.is_none() {
                     return refuse(wrong_mode(id, cursor.mode));
@@ -121,6 +170,7 @@ impl Replicated for CommitCursor {
                 // The name is reserved for the group, so workers have no right to this cursor.
                 Cursor {
                     hold: cursor.hold,
+                    owner: cursor.owner,
                     ..Cursor::new(Mode::Ordered, position, cursor.next_claim)
                 }
             }
@@ -143,6 +193,11 @@ impl Replicated for CommitCursor {
                 Cursor::new(Mode::Ordered, position, summary(session, of)?.first_claim)
             }
         };
+        match &self.owner {
+            GroupOwner::Unknown => owner::take(session, id, &mut cursor, principal)?,
+            GroupOwner::Nobody => {}
+            GroupOwner::Named(name) => cursor.owner = Some(name.clone()),
+        }
         cursor.move_to(position);
         cursor.state = state.clone();
         let past_end = (*offset > position).then_some(*offset);

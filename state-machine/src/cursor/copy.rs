@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use super::{Commit, Cursor, Hold, Mode, Piece, Span, Status, Summary, apply, retries};
 use crate::{
+    access::PrincipalName,
     apply::Session,
     codec::Malformed,
     command::LogCopy,
@@ -34,6 +35,7 @@ pub struct CursorCopy {
     pub dead_letters: Option<(u64, LogName)>,
     /// The committed offset, without its epoch: the coordinators of a copy count their own.
     pub committed: Option<Offset>,
+    pub owner: Option<PrincipalName>,
 }
 
 /// Records that were handed out, from the end of the previous ones on.
@@ -64,6 +66,7 @@ impl Cursor {
             missed_records: self.missed_records,
             dead_letters: self.dead_letters.clone(),
             committed: self.committed().map(|(offset, _)| offset),
+            owner: self.owner.clone(),
         }
     }
 
@@ -86,6 +89,7 @@ impl Cursor {
             hold: copy.hold,
             missed_records: copy.missed_records,
             dead_letters: copy.dead_letters,
+            owner: copy.owner,
             ..Self::new(copy.mode, copy.position, copy.next_claim)
         };
         for Delivered { to, acknowledged, deliveries } in copy.delivered {

@@ -18,6 +18,7 @@
 //! - `lock`: the cursors of locks, whose dropped claims rest until their leases end.
 //! - `messages`: what workers send, and the answers.
 //! - `missed`: records that are trimmed before they are acknowledged.
+//! - `owner`: which principals may use a cursor.
 //! - `pieces`: which claim holds which records of a shared cursor.
 //! - `retries`: waiting retries that are too many for the cursor's row.
 //! - `row`: the stored form.
@@ -38,6 +39,7 @@ pub(crate) mod lock;
 mod messages;
 pub(crate) mod mirror;
 mod missed;
+pub(crate) mod owner;
 mod pieces;
 pub(crate) mod retries;
 mod row;
@@ -65,6 +67,7 @@ pub use self::{
     retries::count::Jobs,
 };
 use crate::{
+    access::PrincipalName,
     level::FormatLevel,
     limits::{MAX_CURSOR_PIECES, check_cursor_name},
     planted,
@@ -77,7 +80,7 @@ pub const PROGRESS_PREFIX: &str = "_progress.";
 /// The progress of publishing a Kafka transaction. Each transaction has its own cursor, so writers may also delete them.
 pub const TRANSACTION_PREFIX: &str = "_progress.txn.";
 
-/// Only cursors whose names begin with this can be committed. Readers may also delete them.
+/// Only cursors whose names begin with this can be committed. Whoever may commit one may also delete it.
 pub const KAFKA_PREFIX: &str = "kafka:";
 
 /// A checked name of a cursor.
@@ -175,6 +178,8 @@ pub struct Cursor {
     pub missed_records: u64,
     /// Number of all records ever moved to a dead-letter log, and the log of the last one.
     pub dead_letters: Option<(u64, LogName)>,
+    /// The principal that has used it first. Others need a rule that shares it.
+    pub owner: Option<PrincipalName>,
     /// Ordered: how often the record at the position was handed out.
     deliveries: u32,
     /// Ordered: nothing is handed out before, after a claim was given back.
@@ -229,6 +234,7 @@ impl Cursor {
             missed: None,
             missed_records: 0,
             dead_letters: None,
+            owner: None,
             deliveries: 0,
             rests_until_ms: 0,
             next_claim: first_claim.max(1),

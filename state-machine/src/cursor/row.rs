@@ -4,6 +4,7 @@ use bytes::Bytes;
 
 use super::{Claim, Commit, Cursor, Hold, Missed, Mode, Offset, Piece, Span, pieces::Status};
 use crate::{
+    access::PrincipalName,
     codec::{Input, Malformed, put_option, put_text, put_varint},
     types::LogName,
 };
@@ -22,6 +23,9 @@ const FORM_COMMIT: u8 = 4;
 
 /// Precedes another form if the cursor's last worker reads compacted records.
 const FORM_COMPACTED: u8 = 5;
+
+/// Precedes the name of the cursor's owner, and then any of the other forms.
+const FORM_OWNED: u8 = 6;
 
 /// A [`Summary`] with the end of a deleted lock's lease.
 const SUMMARY_FORM_LOCK: u8 = 2;
@@ -96,7 +100,12 @@ impl Cursor {
             (None, false) => FORM_STATES,
             (None, true) => FORM,
         };
-        let mut out = Vec::from_iter(self.takes_compacted.then_some(FORM_COMPACTED));
+        let mut out = Vec::new();
+        if let Some(owner) = &self.owner {
+            out.push(FORM_OWNED);
+            put_text(&mut out, owner.as_str());
+        }
+        out.extend(self.takes_compacted.then_some(FORM_COMPACTED));
         out.extend([form, u8::from(self.mode == Mode::Shared)]);
         let numbers = [
             self.position.0,
@@ -154,6 +163,14 @@ impl Cursor {
     /// # Errors
     /// [`Malformed`] if it is damaged, or of a form that this build does not know.
     pub fn decode(row: &[u8]) -> Result<Self, Malformed> {
+        let [FORM_OWNED, rest @ ..] = row else { return Self::decode_without_owner(row) };
+        let mut input = Input(rest);
+        let owner = PrincipalName::new(input.text()?);
+        let owner = owner.map_err(|_| Malformed("no valid name of a principal"))?;
+        Ok(Self { owner: Some(owner), ..Self::decode_without_owner(input.0)? })
+    }
+
+    fn decode_without_owner(row: &[u8]) -> Result<Self, Malformed> {
         const RANGE: Malformed = Malformed("a number of a cursor beyond its range");
         let takes_compacted = row.first() == Some(&FORM_COMPACTED);
         let row = &row[usize::from(takes_compacted)..];

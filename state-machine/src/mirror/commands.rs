@@ -11,7 +11,7 @@ use crate::{
     codec::{Input, Malformed, Output, list, put_option, put_read_level, put_text, put_varint},
     command::{CopiedBatch, Kinds, Replicated, answer},
     copy::commands::{
-        LATER_FORM, content_level, has_commit, put_batches, put_cursors, put_retention,
+        LATER_FORM, content_level, has_commit, has_owner, put_batches, put_cursors, put_retention,
         read_cursor, read_cursor_name, read_retention,
     },
     cursor::{Cursor, CursorName},
@@ -40,6 +40,8 @@ const MIRROR_EXPIRING: u8 = 56;
 /// [`MIRROR_EXPIRING`], with the source's [`Aging`] after each log. Its cursors may be pages of retries,
 /// and its tables may be schedules.
 const MIRROR_AGING: u8 = 68;
+/// [`MIRROR_AGING`], whose cursors may have owners.
+const MIRROR_OWNERS: u8 = 87;
 
 /// Applies a source's changes to copies: all of them, or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -158,6 +160,9 @@ impl LogUpdate {
 
     /// The first kind of command that has all of its forms.
     fn kind(&self) -> u8 {
+        if has_owner(&self.cursors) {
+            return MIRROR_OWNERS;
+        }
         let leased = self.source.iter().flat_map(|source| source.handover.leases.keys());
         let copied = self.cursors.iter().map(|(name, _)| name);
         let has_pages = copied.chain(&self.deleted_cursors).chain(leased).any(CursorName::is_page);
@@ -276,6 +281,7 @@ impl Replicated for MirrorLogs {
         (MIRROR_KAFKA, FormatLevel::V0_8),
         (MIRROR_EXPIRING, FormatLevel::V0_9),
         (MIRROR_AGING, FormatLevel::V0_10),
+        (MIRROR_OWNERS, FormatLevel::V0_11),
     ];
 
     fn encode(&self, out: &mut impl Output) {

@@ -4,6 +4,9 @@ use super::Reader;
 use crate::{
     access::{NamedLog, PrincipalName, storage::Quota},
     apply::Session,
+    command::CursorId,
+    cursor::owner,
+    outcome::Refused,
     types::LogName,
     view::{View, ViewError},
 };
@@ -23,6 +26,17 @@ impl<V: View> Reader<V> {
         let Some(owner) = self.owner_of(log)? else { return Ok(None) };
         let quotas = Session::open(&self.view)?.storage_quotas(owner.as_str())?;
         Ok(quotas.iter().map(Quota::left).min().map(|left| (owner, left)))
+    }
+
+    /// Why the principal may not use this cursor. `None` also if there is no such cursor.
+    pub fn cursor_refusal(
+        &self,
+        id: &CursorId,
+        principal: &str,
+    ) -> Result<Option<Refused>, ViewError> {
+        let Some(log) = self.log(&id.log)? else { return Ok(None) };
+        let Some(found) = self.cursor(&log, &id.name)? else { return Ok(None) };
+        owner::check(&mut Session::open(&self.view)?, id, &found.cursor, Some(principal))
     }
 
     /// What has this name, for a rule about a topic.
