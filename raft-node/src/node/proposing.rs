@@ -9,7 +9,8 @@ use crate::{
     replicas::Replica,
     runtime,
     write::{
-        compaction::Compactor, expiry::Expirer, floor, grace::Grace, retention, splits::Finisher,
+        compaction::Compactor, expiry::Expirer, floor, grace::Grace, producers::Sweeper, retention,
+        splits::Finisher,
     },
 };
 
@@ -44,6 +45,13 @@ impl<L: RaftLog + LogSize> Groups<L> {
             disk: context.disk.clone(),
             stamps: replica.stamps.clone(),
         };
+        let sweeper = Sweeper {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            disk: context.disk.clone(),
+            stamps: replica.stamps.clone(),
+        };
         let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());
         let splits = Finisher {
             group: group.clone(),
@@ -68,6 +76,7 @@ impl<L: RaftLog + LogSize> Groups<L> {
             edge.spawn(from_floor_on(group.clone(), retention)),
             edge.spawn(from_floor_on(group.clone(), compactor.run())),
             edge.spawn(from_floor_on(group.clone(), expirer.run())),
+            edge.spawn(from_floor_on(group.clone(), sweeper.run())),
             runtime::spawn(from_floor_on(group.clone(), levels)),
             runtime::spawn(from_floor_on(group.clone(), principals)),
         ]);

@@ -18,6 +18,8 @@ pub(super) enum Chore {
     Retention,
     /// The expiry of rows, and with it the delivery of scheduled records.
     Expiry,
+    /// The removal of expired producers.
+    Producers,
     Compaction,
     Split,
 }
@@ -46,7 +48,7 @@ impl Chore {
         let answer = match self {
             Self::Retention | Self::Expiry => proposer.submit_chore(command, permit),
             // The next step of these waits for this one, so a delay would add up.
-            Self::Compaction | Self::Split => proposer.submit(command, permit),
+            Self::Producers | Self::Compaction | Self::Split => proposer.submit(command, permit),
         };
         Some(Step { chore: self, proposer, answer })
     }

@@ -10,6 +10,7 @@
 //! - `compaction`: proposes the steps that build and remove the rows of compacted topics.
 //! - `grace`: makes both wait for topics' settings after an outage.
 //! - `expiry`: proposes the deletion of rows whose time to live has passed.
+//! - `producers`: proposes the removal of producers and idempotency keys that have expired.
 //! - `splits`: deletes the logs that a split has moved to another group.
 //!
 //! Never here: gRPC and files, validation of requests (`api`), and any decision on whether a
@@ -21,6 +22,7 @@ pub mod expiry;
 pub mod floor;
 pub mod grace;
 pub mod levels;
+pub mod producers;
 pub mod proposer;
 pub mod retention;
 pub mod splits;

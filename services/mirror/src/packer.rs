@@ -3,7 +3,7 @@
 //! A cut's changes to one group travel in one request, so atomic appends and acknowledgements stay atomic. If they are
 //! too large for that, or the cut is too large to be held until its end, batches travel ahead and mark their logs
 //! `partial`. Cursors follow all batches, and the marks are cleared last. So states and cursors are always held until
-//! the end of their cut. A table's rows travel like batches, and before them.
+//! the end of their cut. A table's rows travel like batches, and before them. So do producers, but after them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,7 +24,7 @@ pub(crate) type Request = (u32, Vec<LogUpdate>);
 
 #[derive(Clone, Copy)]
 struct Sizes {
-    /// Rows, batches and cursors of a cut that are held before its batches are streamed.
+    /// Rows, batches, producers and cursors of a cut that are held before its batches are streamed.
     held: usize,
     /// The usual size of a request.
     request: usize,
@@ -48,9 +48,9 @@ pub(crate) struct Packer {
     known: BTreeMap<String, KnownLog>,
     /// The changes of the current cut that are in no request yet.
     pending: BTreeMap<String, LogUpdate>,
-    /// The pending logs that have rows or batches.
+    /// The pending logs that have rows, batches or producers.
     with_records: BTreeSet<String>,
-    /// Rows, batches and cursors that were added since the last request.
+    /// Rows, batches, producers and cursors that were added since the last request.
     held_bytes: usize,
     streaming: bool,
 }
@@ -66,6 +66,7 @@ pub(crate) fn known_log(info: &LogInfo) -> KnownLog {
         lineage: info.lineage.clone(),
         last_timestamp_ms: info.last_timestamp_ms,
         created_ms: info.created_ms,
+        producers_until: if info.partial { 0 } else { info.next_offset },
         ..KnownLog::default()
     }
 }
@@ -93,6 +94,7 @@ fn known_after(before: Option<KnownLog>, update: &LogUpdate) -> Option<KnownLog>
         next_offset: kept_to.max(info.start_offset),
         lacks_rows: update.rows.as_ref().map_or(lacked_rows, |rows| !rows.complete),
         last_timestamp_ms: 0,
+        producers_until: if update.continues.is_some() { 0 } else { before.producers_until },
         ..known_log(info)
     };
     if let Some(last) = update.batches.last() {
@@ -201,7 +203,8 @@ impl Packer {
     pub fn add(&mut self, changes: Vec<LogChange>) -> Vec<Request> {
         for change in changes {
             self.held_bytes += change.cursors.iter().map(cursor_bytes).sum::<usize>();
-            if change.rows.is_some() || !change.batches.is_empty() {
+            if change.rows.is_some() || !change.batches.is_empty() || !change.producers.is_empty() {
+                self.held_bytes += change.producers.iter().map(item_bytes).sum::<usize>();
                 let rows = change.rows.iter().flat_map(|rows| &rows.rows).map(item_bytes);
                 self.held_bytes +=
                     rows.chain(change.batches.iter().map(batch_bytes)).sum::<usize>();
@@ -246,8 +249,12 @@ impl Packer {
             for name in std::mem::take(&mut self.with_records) {
                 let update = self.pending.get_mut(&name).expect("a log with records is pending");
                 let known = known_after(self.known.remove(&name), update);
+                let end = known.as_ref().map(|known| known.next_offset);
                 self.known.extend(known.map(|known| (name, known)));
                 requests.records_ahead(update);
+                if end == info(update).map(|info| info.next_offset) {
+                    requests.producers_ahead(update);
+                }
             }
         }
         requests.all()
@@ -368,11 +375,16 @@ impl Requests {
         pieces.into_iter().for_each(|piece| self.push(vec![piece]));
     }
 
-    /// Producers travel with the cursors, because they too must follow all batches.
-    fn cursors_ahead(&mut self, update: &mut LogUpdate) {
+    /// Producers must follow all batches of their log.
+    fn producers_ahead(&mut self, update: &mut LogUpdate) {
         for producers in runs(std::mem::take(&mut update.producers), item_bytes, self.limit) {
             self.push(vec![LogUpdate { producers, ..piece(update) }]);
         }
+    }
+
+    /// Sends the remaining producers, and then the cursors.
+    fn cursors_ahead(&mut self, update: &mut LogUpdate) {
+        self.producers_ahead(update);
         for cursors in runs(std::mem::take(&mut update.cursors), cursor_bytes, self.limit) {
             let reset_cursors = std::mem::take(&mut update.reset_cursors);
             self.push(vec![LogUpdate { reset_cursors, cursors, ..piece(update) }]);

@@ -4,7 +4,7 @@ use quorate_client::{
     MAX_BATCH_BYTES, MAX_RECORD_BYTES,
     copy::{CopyRequest, LogState, MAX_REQUEST_BYTES, MirrorLogs},
 };
-use quorate_proto::v1::StoredBatch;
+use quorate_proto::{copy::v1::ProducerState, v1::StoredBatch};
 use rand::{Rng, SeedableRng, rngs::StdRng};
 
 use super::*;
@@ -151,6 +151,27 @@ fn changes_stay_atomic_or_are_marked_and_interrupted_cuts_converge() {
         }
     }
     assert!(marked > 20 && unmarked > 20, "{marked} cuts were marked, and {unmarked} were not");
+}
+
+#[test]
+fn producers_are_streamed_after_the_batches_and_are_known_once_their_cut_is_complete() {
+    let producer = ProducerState { id: vec![7; 16].into(), ..Default::default() };
+    let producers =
+        LogChange { name: "l".to_owned(), producers: vec![producer; 500], ..Default::default() };
+    let sent = |requests: Vec<Request>| -> usize {
+        requests.iter().flat_map(|(_, logs)| logs).map(|log| log.producers.len()).sum()
+    };
+    let begin = || vec![state("l", &Log { next: 1, ..Log::default() })];
+    let mut packer = Packer { sizes: SMALL, ..Packer::new(Layout::new(1, 0), []) };
+    packer.add(begin());
+    assert_eq!(sent(packer.add(vec![producers.clone()])), 0, "a batch is still to come");
+    assert_eq!(sent(packer.add(vec![batch("l", 0, 300), producers.clone()])), 1000);
+    assert_eq!(sent(packer.add(vec![producers])), 500);
+    assert_eq!(packer.restart()[0].producers_until, 0, "further ones may be missing");
+
+    packer.add(begin());
+    packer.finish();
+    assert_eq!(packer.restart()[0].producers_until, 1);
 }
 
 #[test]

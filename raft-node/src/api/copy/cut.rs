@@ -17,18 +17,19 @@ use quorate_state_machine::{
     limits::{MAX_LOGS_PER_GROUP, MAX_PAGE},
     lineage::MAX_ANCESTORS,
     outcome::LogDescription,
+    producers::Search,
     read::LogRange,
     retention::lock,
     schedule,
     split::ties::Tie,
     store::ReadView,
     topic,
-    types::{GroupId, Incarnation, LogIndex, LogName, Offset},
+    types::{GroupId, Incarnation, LogIndex, LogName, Offset, TimestampMs},
     view::ViewError,
 };
 
 use super::{
-    cursors, handover, past,
+    cursors, past,
     probe::KEY_FRAMING_BYTES,
     rest::{RESPONSE_BYTES, ReadBatches, Rest, change},
     ties,
@@ -67,11 +68,21 @@ struct KnownState {
     log: KnownLog,
     /// The fingerprints of its cursors; `None` if this export has not sent them.
     cursors: Option<BTreeMap<String, u64>>,
+    /// A time of the group's clock at which the log had no records from `producers_until` on, or 0.
+    producers_at: TimestampMs,
 }
 
 fn fingerprint(bytes: &[u8]) -> u64 {
     let digest = digest::of_bytes(bytes).0;
     u64::from_le_bytes(*digest.first_chunk().expect("a digest has more bytes")).max(1)
+}
+
+/// The search for the producers of the batches that a mirror may never have seen, or has seen before a fork. It has
+/// those of the records below `until`, which was the log's end at the time `at`.
+fn missed_producers(log: &LogDescription, until: Offset, at: TimestampMs) -> Option<Search> {
+    let forked_at = log.lineage.last().map_or(Offset(0), |last| last.next_offset);
+    let offsets = until..log.start_offset.max(forked_at);
+    (log.producers > 0 && !offsets.is_empty()).then(|| Search::new(log.incarnation, offsets, at))
 }
 
 impl Known {
@@ -164,7 +175,7 @@ impl Known {
                 *key = bytes::Bytes::copy_from_slice(key);
             }
             log.keys.take_if(|_| self.key_bytes > MAX_KEY_BYTES);
-            self.logs.insert(name, KnownState { log, cursors: None });
+            self.logs.insert(name, KnownState { log, ..KnownState::default() });
         }
         Ok(())
     }
@@ -408,6 +419,7 @@ impl Cut<'_> {
         let pages = exported.pages.iter().map(|(name, print)| (name.to_string(), *print));
         let prints: BTreeMap<_, _> = prints.chain(pages).collect();
         let mut info = logs::info(self.known.group, &log);
+        let is_partial = info.partial;
         (info.producers, info.local_incarnation) = (0, 0);
         let lineage = info.lineage.clone();
         let mut tied = if self.known.for_link { self.view.stored_ties(&log)? } else { Vec::new() };
@@ -442,10 +454,15 @@ impl Cut<'_> {
         let (incarnation, next, fingerprint) = (log.shown(), log.next_offset, state.fingerprint);
         let continues =
             known.as_ref().map(|known| known.log.incarnation).filter(|old| *old != incarnation.0);
-        let KnownState { log: known, cursors: sent_cursors } = known.unwrap_or_default();
+        let KnownState { log: mut known, cursors: sent_cursors, mut producers_at } =
+            known.unwrap_or_default();
+        if continues.is_some() {
+            // A cut forgets producers whose earlier appends stay.
+            (known.producers_until, producers_at) = (0, TimestampMs(0));
+        }
         let refills = self.known.for_link && self.known.follows_forks;
         let rest = self.with_batches.then(|| Rest::new(self.view, &log, &known, from, refills));
-        let rest = rest.transpose()?.map(|rest| rest.suspecting(&self.suspects));
+        let mut rest = rest.transpose()?.map(|rest| rest.suspecting(&self.suspects));
         let rows_from = rest.as_ref().and_then(|rest| rest.rows_from).map(|offset| offset.0);
         if rows_from.is_some()
             || rest.as_ref().is_some_and(Rest::has_earlier)
@@ -463,18 +480,18 @@ impl Cut<'_> {
                     .map(|_| Refill { rows_from, ..Refill::default() }),
                 ..change(&log.name, incarnation)
             };
-            // An earlier export may have been interrupted after the caller skipped records, or was cut.
-            let forked_at = log.lineage.last().map_or(Offset(0), |last| last.next_offset);
-            let unsent = match continues {
-                Some(_) => Offset(0)..next,
-                None if sent_cursors.is_some() => from..log.start_offset,
-                None => Offset(0)..log.start_offset.max(forked_at),
-            };
             // A cursor's row must not arrive before the pages of its retries.
             let mut changed = self.changed_pages(&log, &exported.pages, sent_cursors.as_ref())?;
             changed.extend(cursors);
             self.queue(first, changed, &prints, sent_cursors);
-            self.queue_producers(&log, &unsent)?;
+            // A partial copy may still be getting its own producers.
+            if let Some(rest) = rest.as_mut().filter(|_| self.known.for_link && !is_partial) {
+                let until = from.min(Offset(known.producers_until));
+                rest.producers = missed_producers(&log, until, producers_at);
+            }
+        }
+        if !is_partial {
+            (known.producers_until, producers_at) = (next.0, self.view.clock().unwrap_or_default());
         }
         let after = KnownLog {
             incarnation: incarnation.0,
@@ -485,9 +502,11 @@ impl Cut<'_> {
             rows_copied: rows_from.unwrap_or(0),
             created_ms: log.created.0,
             lineage,
+            producers_until: known.producers_until,
             ..KnownLog::default()
         };
-        self.known.logs.insert(log.name, KnownState { log: after, cursors: Some(prints) });
+        let after = KnownState { log: after, cursors: Some(prints), producers_at };
+        self.known.logs.insert(log.name, after);
         self.rest = rest;
         Ok(())
     }
@@ -509,22 +528,6 @@ impl Cut<'_> {
             }
         }
         Ok(changed)
-    }
-
-    /// Queues the producers of the batches at `offsets`, which a mirror may never have seen.
-    fn queue_producers(
-        &mut self,
-        log: &LogDescription,
-        offsets: &std::ops::Range<Offset>,
-    ) -> Result<(), ViewError> {
-        if !self.known.for_link || !self.with_batches {
-            return Ok(());
-        }
-        for some in self.view.producers_in(log, offsets)?.chunks(handover::PRODUCERS_PER_CHANGE) {
-            let producers = some.iter().map(handover::producer_to_wire).collect();
-            self.queued.push_back(LogChange { producers, ..change(&log.name, log.shown()) });
-        }
-        Ok(())
     }
 
     /// Queues a log's first change with the cursors that differ from `before`, and more changes if they don't fit.

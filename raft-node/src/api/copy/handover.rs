@@ -12,9 +12,6 @@ use quorate_state_machine::{
 
 use crate::api::errors::ApiError;
 
-/// So many producers take less than 1 MiB.
-pub(super) const PRODUCERS_PER_CHANGE: usize = 256;
-
 pub(super) fn producer_to_wire(producer: &ProducerCopy) -> wire::ProducerState {
     let appends = producer.appends.iter().map(|append| wire::RememberedAppend {
         first_offset: append.first_offset.0,

@@ -1,10 +1,11 @@
-//! The rows and the batches that the caller of an export lacks of one log.
+//! The rows, the batches and the producers that the caller of an export lacks of one log.
 
 use std::{collections::BTreeSet, ops::Range};
 
 use quorate_proto::copy::v1::{KeptRows, KnownLog, LogChange, Refill, Rows};
 use quorate_state_machine::{
     outcome::LogDescription,
+    producers::Search,
     read::{LogRange, StoredBatch},
     store::ReadView,
     table::{Policy, Row},
@@ -12,6 +13,7 @@ use quorate_state_machine::{
     view::ViewError,
 };
 
+use super::handover;
 use crate::api::{errors::ApiError, read::Packings, tables};
 
 /// A response takes no more once it has this many bytes. Batches count with their plain size.
@@ -47,6 +49,8 @@ pub(super) struct Rest {
     kept: Range<Offset>,
     /// That its table is complete.
     pub(super) complete: bool,
+    /// The producers that don't follow from the caller's batches.
+    pub(super) producers: Option<Search>,
     /// Records that are read before anything is sent, because they may have no intact copy.
     suspects: Vec<Offset>,
     /// The damaged record at which it has failed.
@@ -73,6 +77,7 @@ impl Rest {
             earlier_step: CHANGE_RECORDS,
             kept: NOTHING,
             complete: false,
+            producers: None,
             suspects: Vec::new(),
             unreadable: None,
         };
@@ -173,7 +178,12 @@ impl Rest {
         } else if std::mem::take(&mut self.complete) {
             next.rows = Some(Rows { complete: true, ..Rows::default() });
         } else {
-            return Ok(None);
+            let Some(search) = &mut self.producers else { return Ok(None) };
+            let producers = view.next_producers(search)?;
+            if producers.is_empty() {
+                return Ok(None);
+            }
+            next.producers = producers.iter().map(handover::producer_to_wire).collect();
         }
         Ok(Some(next))
     }

@@ -111,9 +111,6 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::SequenceGap { expected, .. } | Refused::SequenceStale { expected, .. } => {
             error.0.next_sequence = Some(expected.0);
         }
-        Refused::TooManyProducers { limit, .. } => {
-            error = error.limited_by("MAX_PRODUCERS_PER_LOG", *limit);
-        }
         Refused::TooManyLogs { limit } => {
             error = error.limited_by("MAX_LOGS_PER_GROUP", *limit);
             // Unlike other exhausted resources, the number of logs doesn't fall with time.
