@@ -153,7 +153,7 @@ fn everything_returns_in_a_cluster_with_other_groups() {
 }
 
 #[test]
-fn a_deleted_log_returns_as_of_the_time_that_the_error_names() {
+fn a_deleted_log_returns_as_of_the_round_that_the_error_names() {
     let cluster = Cluster::of(1);
     append(&cluster, "other", "x");
     archive(&cluster);
@@ -168,8 +168,8 @@ fn a_deleted_log_returns_as_of_the_time_that_the_error_names() {
 
     let restore = format!("{restore} --logs orders");
     let message = refused(&cluster, &restore, &["no log orders", "it was deleted"]);
-    let (_, time) = message.trim_end().rsplit_once("--at ").expect(&message);
-    ok(&cluster, &format!("{restore} --at {time}"));
+    let (_, round) = message.trim_end().rsplit_once("--round ").expect(&message);
+    ok(&cluster, &format!("{restore} --round {round}"));
     assert_eq!(read(&cluster, "orders"), "a b c");
 
     refused(&cluster, &format!("{restore} --at {early}"), &["already has orders", "--prefix"]);
@@ -177,13 +177,13 @@ fn a_deleted_log_returns_as_of_the_time_that_the_error_names() {
     assert_eq!(read(&cluster, "early/orders"), "a b");
 
     refused(&cluster, &format!("{restore} --at 1h"), &["doesn't cover", "--at can be from 2"]);
-    refused(&cluster, &format!("{restore} --at {time} --logs typo"), &["no log typo", "check"]);
+    refused(&cluster, &format!("{restore} --round {round} --logs typo"), &["no log typo", "check"]);
     refused(&cluster, &format!("{restore} --prefix {}", "x".repeat(250)), &["256 bytes"]);
     assert_eq!(names(&cluster), ["early/orders", "orders", "other"]);
 }
 
 #[test]
-fn exact_adds_the_records_up_to_the_time_but_no_cursors() {
+fn at_restores_the_records_up_to_the_time_and_the_cursors_of_the_round_before() {
     let cluster = Cluster::of(1);
     append(&cluster, "l", "a");
     archive(&cluster);
@@ -193,14 +193,35 @@ fn exact_adds_the_records_up_to_the_time_but_no_cursors() {
     ok(&cluster, "consume l --cursor c --limit 2");
     append(&cluster, "l", "c");
     append(&cluster, "late", "z");
-    let restore = format!("{} --at {at}", archive(&cluster));
+    let restore = archive(&cluster);
 
-    ok(&cluster, &format!("{restore} --prefix round/"));
-    let plan = &document(&cluster, &format!("{restore} --prefix exact/ --exact"))["plan"];
+    ok(&cluster, &format!("{restore} --round 1 --prefix round/"));
+    let restore = format!("{restore} --at {at} --prefix exact/");
+    let with_option = document(&cluster, &format!("{restore} --exact --dry-run"));
+    let plan = &document(&cluster, &restore)["plan"];
+    assert_eq!(plan["records"], with_option["plan"]["records"]);
     assert_eq!((&plan["archive"]["exact_ms"], &plan["logs"][0]["cursors"]), (&at, &json!([])));
     assert_eq!(names(&cluster), ["exact/l", "exact/new", "l", "late", "new", "round/l"]);
     let restored = ["round/l", "exact/l", "exact/new"].map(|log| read(&cluster, log));
     assert_eq!(restored, ["a", "a b", "n"]);
+}
+
+#[test]
+fn at_takes_the_last_records_from_the_next_chain() {
+    let cluster = Cluster::of(1);
+    append(&cluster, "l", "a");
+    let folder = cluster.path("archive").display().to_string();
+    ok(&cluster, &format!("archive run --once --exclude other --to {folder}"));
+    append(&cluster, "l", "b");
+    let at = document(&cluster, "log describe l")["last_timestamp_ms"].clone();
+    append(&cluster, "l", "c");
+    // Without the exclusion, the archiver begins another chain.
+    let restore = archive(&cluster);
+    assert!(cluster.path("archive/000002").exists());
+
+    let plan = &document(&cluster, &format!("{restore} --at {at} --prefix r/"))["plan"];
+    assert_eq!(plan["archive"]["chain"], 1);
+    assert_eq!(read(&cluster, "r/l"), "a b");
 }
 
 #[test]

@@ -87,7 +87,7 @@ fn whichever_object_is_damaged_everything_else_returns() {
 }
 
 #[test]
-fn exact_can_skip_a_damaged_next_round() {
+fn at_can_skip_a_damaged_next_round() {
     let cluster = Cluster::of(1);
     append(&cluster, "l", "a");
     let restore = archive(&cluster);
@@ -95,10 +95,10 @@ fn exact_can_skip_a_damaged_next_round() {
     let at = document(&cluster, "log describe l")["last_timestamp_ms"].clone();
     append(&cluster, "l", "c");
     while_damaged(&next_object(&cluster), &mut 0, |prefix| {
-        let restore = format!("{restore} --at {at} --exact --prefix {prefix}");
-        refused(&cluster, &restore, &["without --exact"]);
+        let restore = format!("{restore} --at {at} --prefix {prefix}");
+        refused(&cluster, &restore, &["--round 1:1"]);
         let shown = ok(&cluster, &format!("{restore} --skip-damaged"));
-        assert!(shown.contains("--exact adds nothing"), "{shown}");
+        assert!(shown.contains("the restore ends with this round"), "{shown}");
         assert_eq!(read(&cluster, &format!("{prefix}l")), "a");
     });
 }

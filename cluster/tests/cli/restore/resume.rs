@@ -109,7 +109,7 @@ fn a_restore_continues_when_a_group_of_the_target_is_split() {
 }
 
 #[test]
-fn damage_stops_a_restore_and_the_error_names_the_last_good_time() {
+fn damage_stops_a_restore_and_the_error_names_the_last_good_round() {
     let cluster = Cluster::of(1);
     append(&cluster, "l", "a b");
     let restore = archive(&cluster);
@@ -122,9 +122,9 @@ fn damage_stops_a_restore_and_the_error_names_the_last_good_time() {
 
     let parts = ["is damaged", "affects l (offsets 2 to 4)", "last good round is 1", "read-only"];
     let message = refused(&cluster, &format!("{restore} --no-precheck"), &parts);
-    let time = message.split_once("--at ").and_then(|(_, rest)| rest.split(' ').next());
+    let round = message.split_once("--round ").and_then(|(_, rest)| rest.split(' ').next());
     let other = refused(&cluster, &format!("{restore} --all-history"), &["is unfinished"]);
     cluster.paste_ok(crate::advice::quoted_command(&other));
-    ok(&cluster, &format!("{restore} --at {}", time.expect(&message)));
+    ok(&cluster, &format!("{restore} --round {}", round.expect(&message)));
     assert_eq!(read(&cluster, "l"), "a b");
 }

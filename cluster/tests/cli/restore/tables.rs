@@ -91,7 +91,7 @@ fn a_table_that_may_lack_rows_is_restored_only_on_request() {
     let folder = cluster.path("archive").display().to_string();
     cluster.quorate(&["archive", "run", "--once", "--to", &folder]);
 
-    let restore = format!("restore --yes --from {folder} --at {at} --exact --prefix r/");
+    let restore = format!("restore --yes --from {folder} --at {at} --prefix r/");
     let refusal = cluster.fails(&restore.split(' ').collect::<Vec<_>>(), 1);
     assert!(refusal.contains("table new may lack rows at this point; nothing was"), "{refusal}");
     let shown = ok(&cluster, &format!("{restore} --skip-damaged"));

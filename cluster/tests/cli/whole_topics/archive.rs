@@ -112,12 +112,12 @@ fn a_topic_that_was_deleted_over_several_rounds_is_found_whole() {
     let refusal = site.fails(&words(&restore(&site, "--logs t")), 1);
     has(
         &refusal,
-        "hint: topic t lacks partitions 1, 2: to restore what it lacks, use --logs t --at",
+        "hint: topic t lacks partitions 1, 2: to restore what it lacks, use --logs t --round",
     );
     delete(&site, "t");
     archive(&site, "*");
     let refusal = site.fails(&words(&restore(&site, "--logs t")), 1);
-    site.ok(&words(&restore(&site, command_in(&refusal, "--logs t --at", "\n"))));
+    site.ok(&words(&restore(&site, command_in(&refusal, "--logs t --round", "\n"))));
     assert!(is_whole(&site, "t", 3));
 }
 

@@ -46,6 +46,7 @@ pub struct Promise {
 pub enum Extent {
     Round,
     AllHistory,
+    /// A round, and the later records up to `--at`.
     Exact,
 }
 

@@ -25,7 +25,7 @@ use crate::{
     },
 };
 
-/// `--exact` goes by timestamps. A leader that is descheduled between reading its two clocks stamps
+/// `--at` goes by timestamps. A leader that is descheduled between reading its two clocks stamps
 /// an entry that much too early.
 const CLOCK_LAG_MS: u64 = 50;
 
@@ -74,6 +74,12 @@ impl Rewind<'_> {
         Plan::of(self.archive.restore(self.target, words)?).await
     }
 
+    /// The value of `--round` for the last round that was completed by this time.
+    async fn round_at(&self, ms: u64) -> Result<String> {
+        let round = self.plan(&["--dry-run", "--at", &moment(ms)?]).await?.round()?;
+        Ok(format!("{}:{}", round.chain, round.round))
+    }
+
     /// Checks each claim against the plan of its round, and returns their number.
     async fn check_claims(&self) -> Result<usize> {
         let mut plans = BTreeMap::new();
@@ -91,7 +97,8 @@ impl Rewind<'_> {
             if round.completed_ms <= self.load_ms.start {
                 break;
             }
-            plan = self.plan(&["--dry-run", "--at", &moment(round.completed_ms - 1)?]).await?;
+            let previous = self.round_at(round.completed_ms - 1).await?;
+            plan = self.plan(&["--dry-run", "--round", &previous]).await?;
             ensure!(plan.round()?.round < number, "round {number} is not before itself");
         }
         let status = self.archive.status(self.context.world).await?;
@@ -122,13 +129,12 @@ impl Rewind<'_> {
     }
 
     async fn check_restore(&self, prefix: &str, at_ms: u64, extent: Extent) -> Result<Duration> {
-        let at = moment(at_ms)?;
-        let mut words = vec!["--yes", "--prefix", prefix, "--at", &at];
-        words.extend(match extent {
-            Extent::Round => None,
-            Extent::AllHistory => Some("--all-history"),
-            Extent::Exact => Some("--exact"),
-        });
+        let (option, point) = match extent {
+            Extent::Exact => ("--at", moment(at_ms)?),
+            Extent::Round | Extent::AllHistory => ("--round", self.round_at(at_ms).await?),
+        };
+        let mut words = vec!["--yes", "--prefix", prefix, option, &point];
+        words.extend((extent == Extent::AllHistory).then_some("--all-history"));
         let began = Instant::now();
         let plan = self.plan(&words).await?;
         let took = began.elapsed();

@@ -6,13 +6,13 @@ use quorate_client::{Client, Consistency};
 use quorate_kit::{
     exit::Failure,
     listing::Listing,
-    output::{Output, progress::Progress, units},
+    output::{Output, progress::Progress},
 };
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::{ArchiveDrillArgs, Stage};
-use crate::restore::UNFINISHED;
+use crate::restore::{UNFINISHED, round_option};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -96,7 +96,13 @@ async fn call(args: &ArchiveDrillArgs, stage: &Stage<'_>, mode: &str) -> Result<
         .args(["restore", "--no-pin", "--no-precheck", "--output", "json", mode])
         .arg(format!("--archive={}", args.url));
     command.args(args.logs.iter().map(|pattern| format!("--logs={pattern}")));
-    command.args(args.at.iter().map(|at| format!("--at={}", units::timestamp(at.ms))));
+    // Only a whole round can be compared with the archive.
+    if let Some(at) = &args.at {
+        match round_option(&args.store.open(&args.url).await?, at.ms).await {
+            Ok(round) => command.arg(format!("--round={round}")),
+            Err(failure) => return Ok(Err(failure.to_string())),
+        };
+    }
     let ended = command.args(args.store.words()).output().await;
     let ended = ended.map_err(|why| Failure::refused(format!("can't start the restore: {why}")))?;
     if ended.status.success() {

@@ -40,15 +40,15 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "NUMBER", group = "replicas")]
     #[arg(conflicts_with_all = ["logs", "prefix", "principals"])]
     pub(super) group: Option<u32>,
-    /// Restore the last round that was completed by this time: '1m ago', 2026-11-21T08:30:00Z
-    /// [default: the newest round]
+    /// Restore the records up to this time, and the cursors of the last round that was completed by
+    /// then: '1m ago', 2026-11-21T08:30:00Z [default: the newest round]
     #[arg(long, value_name = "TIME", value_parser = parse_at, allow_hyphen_values = true)]
     #[arg(conflicts_with = "survivors", requires = "from")]
     pub(super) at: Option<At>,
     /// Restore this round, as in the plan and in `quorate archive status`: CHAIN:ROUND, or only the
     /// round for the newest chain
     #[arg(long, value_name = "NUMBER", value_parser = parse_round)]
-    #[arg(conflicts_with_all = ["at", "exact", "survivors"], requires = "from")]
+    #[arg(conflicts_with_all = ["at", "survivors"], requires = "from")]
     pub(super) round: Option<RoundNumber>,
     /// Restore only these logs: the name of a log or a topic, or a prefix that ends with '/', ':' or
     /// '.' and a '*'; can be repeated
@@ -57,8 +57,8 @@ pub struct RestoreArgs {
     /// Put this before each log's name, to restore next to the originals
     #[arg(long, value_name = "TEXT", value_parser = parse_prefix)]
     prefix: Option<String>,
-    /// Add the next round's records with timestamps up to --at; cursors stay as in the round before
-    #[arg(long, requires = "at", conflicts_with = "survivors")]
+    /// Has no effect
+    #[arg(long, hide = true)]
     pub(super) exact: bool,
     /// Include the archived records that the logs had already trimmed, back to the latest gap
     #[arg(long, requires = "from")]
@@ -194,8 +194,6 @@ mod tests {
         for (line, why) in [
             ("--yes", "--archive"),
             ("--from a --survivors b --at 1m", "cannot be used with"),
-            ("--from a --survivors b --exact", "cannot be used with"),
-            ("--from a --exact", "--at"),
             ("--survivors b --all-history", "--archive"),
             ("--from a --round 3 --at 1m", "cannot be used with"),
             ("--from a --round 1:0", "count from 1"),

@@ -22,7 +22,7 @@ pub(super) struct Label {
     pub archive: u64,
     pub chain: u64,
     pub round: u64,
-    /// The next round's batches up to this time are included. 0: none.
+    /// The batches of later rounds up to this time are included. 0: none.
     pub exact_ms: u64,
     /// A hash of the positions that survivors supply.
     pub survivors: u64,
@@ -66,6 +66,7 @@ impl fmt::Display for Label {
 
 /// A hash of the options that decide what is written. It omits where the sources are: they may move.
 pub(super) fn options(args: &RestoreArgs) -> u64 {
+    // Stored labels cover `--exact`, and the same command has to continue their restores.
     let flags = [args.exact, args.all_history, args.resume_retention, args.survivors.is_empty()];
     let flags = flags.map(u8::from);
     let round = args.round.map(|it| format!("round {}:{}", it.chain.unwrap_or(0), it.round));
@@ -147,7 +148,7 @@ mod tests {
         let of = |line: &str| options(&RestoreArgs::parsed(line).unwrap());
         let line = "--from a --at 1m --logs x --logs y";
         assert_eq!(of(line), of("--from moved --logs y --logs x --at 1m --yes --dry-run"));
-        for more in ["--exact", "--all-history", "--resume-retention", "--prefix p", "--logs z"] {
+        for more in ["--all-history", "--resume-retention", "--prefix p", "--logs z"] {
             assert_ne!(of(line), of(&format!("{line} {more}")), "{more}");
         }
         assert_ne!(of(line), of(&line.replace("1m", "2m")));

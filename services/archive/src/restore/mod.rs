@@ -36,6 +36,7 @@ mod group;
 mod history;
 mod json;
 mod label;
+mod later;
 mod names;
 mod packer;
 mod parts;
@@ -62,7 +63,7 @@ use quorate_kit::{
 };
 
 pub use self::args::RestoreArgs;
-pub(crate) use self::{args::parse_pattern, pin::chain_being_restored};
+pub(crate) use self::{args::parse_pattern, pin::chain_being_restored, point::round_option};
 use self::{
     group::Group, pin::Pins, plan::Plan, principals::Principals, target::Target,
     transactions::Exposure,

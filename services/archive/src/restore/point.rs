@@ -98,14 +98,16 @@ pub(super) async fn numbered(
     explained(archive, archive.salvage(chain, round).await).await
 }
 
-/// The option that restores this round: its time, unless that selects another one.
-async fn option_for(archive: &Archive, header: &Header) -> String {
-    match archive.point_at(header.completed_ms).await {
-        Ok(Some(point)) if point.header() == header => {
-            format!("--at {}", timestamp(header.completed_ms))
-        }
-        _ => format!("--round {}:{}", header.chain, header.round),
-    }
+/// The option that restores this round, and nothing after it.
+fn option_for(header: &Header) -> String {
+    format!("--round {}:{}", header.chain, header.round)
+}
+
+/// The value of `--round` for the last round that was completed by `at_ms`.
+pub(crate) async fn round_option(archive: &Archive, at_ms: u64) -> Result<String, Failure> {
+    let chains = archive.chains().await.map_err(failure)?;
+    let point = at(archive, &chains, Some(at_ms)).await?.point;
+    Ok(format!("{}:{}", point.header().chain, point.header().round))
 }
 
 fn uncovered(chains: &[Chain], at_ms: u64) -> Failure {
@@ -153,7 +155,7 @@ pub(super) async fn damaged(archive: &Archive, damage: &Damage) -> Failure {
         advice += "; --logs can leave out the affected logs";
     }
     if let Some(header) = good.as_ref().map(Point::header) {
-        let option = option_for(archive, header).await;
+        let option = option_for(header);
         advice += &format!("; the last good round is {}, which {option} restores", header.round);
     }
     Failure::refused(printable(&what)).advise(advice)
@@ -191,7 +193,7 @@ pub(super) async fn missing(
         if let Some(header) = last_seen(archive, chains, point, pattern).await? {
             let time = timestamp(header.completed_ms);
             let word = shell::word(pattern);
-            let option = option_for(archive, &header).await;
+            let option = option_for(&header);
             return Ok(Failure::refused(format!("{none}: {fate} last seen at {time}"))
                 .advise(format!("restore it with --logs {word} {option}")));
         }
@@ -203,8 +205,8 @@ pub(super) async fn missing(
         };
         let advice = match later {
             Some(header) => format!(
-                "it was archived later, and last seen at {}",
-                option_for(archive, &header).await
+                "it was archived later, and {} restores it as it was last seen",
+                option_for(&header)
             ),
             None => "check the name; --dry-run without --logs shows the archive's logs".to_owned(),
         };
@@ -271,7 +273,7 @@ pub(super) async fn whereabouts(
     let logs = format!("--logs {}", shell::word(topic));
     match last_whole(archive, chains, point.clone(), topic).await {
         Ok(Some(header)) => {
-            format!("to restore what it lacks, use {logs} {}", option_for(archive, &header).await)
+            format!("to restore what it lacks, use {logs} {}", option_for(&header))
         }
         Ok(None) => "no round up to this one has all of them".to_owned(),
         Err(error) => format!("other rounds can't be searched: {}", failure(error)),

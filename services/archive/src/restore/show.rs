@@ -116,7 +116,9 @@ fn point(archived: &Archived) -> String {
     let (time, age) = (units::timestamp(until_ms), since(until_ms, units::now_ms()));
     let mut text = format!("everything acknowledged before {time}, {age} ago");
     match (archived.exact_ms, archived.at_ms) {
-        (Some(ms), _) => text += &format!(", and records up to {}", units::timestamp(ms)),
+        (Some(ms), _) => {
+            text += &format!(", and records but no cursors up to {}", units::timestamp(ms));
+        }
         (None, Some(ms)) if ms > until_ms => {
             text += &format!(" and {} before --at", since(until_ms, ms));
         }

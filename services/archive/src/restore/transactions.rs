@@ -135,7 +135,7 @@ fn is_one_moment(plan: &Plan) -> bool {
     logs.all(|log| Some(log.info.group) == group && !log.has_losses())
         && plan.survivors.groups.iter().all(|group| group.others.is_none())
         && plan.archived.iter().all(|archived| {
-            // `--exact` adds records to a round, but not the changes of cursors.
+            // `--at` can add records to a round, but not the changes of cursors.
             archived.exact_ms.is_none() && archived.point().header().lacking().next().is_none()
         })
 }
