@@ -37,7 +37,7 @@ const LISTINGS_AT_ONCE: usize = 16;
 /// How to reach a store. Folders use only `single_writer`.
 #[derive(Clone, Default)]
 pub struct StoreOptions {
-    /// The URL of an S3 server. Otherwise `AWS_ENDPOINT_URL`, or else AWS.
+    /// The URL of an S3 server. Otherwise `AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, or else AWS.
     pub endpoint: Option<String>,
     /// Otherwise `AWS_REGION`, `AWS_DEFAULT_REGION`, the credentials file's, or else `us-east-1`.
     pub region: Option<String>,

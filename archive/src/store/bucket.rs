@@ -60,7 +60,7 @@ pub(super) fn open(
     let backoff = BackoffConfig { init_backoff: retry_for / 100, ..backoff };
     // The last attempt may begin after this timeout, by one backoff.
     let retry = RetryConfig { backoff, max_retries: 100, retry_timeout: retry_for * 4 / 5 };
-    let given = options.endpoint.clone().or_else(|| variable("AWS_ENDPOINT_URL"));
+    let given = given_endpoint(options, variable);
     let url = endpoint(given, &region, options.virtual_hosted.then_some(bucket))?;
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
@@ -132,7 +132,8 @@ fn authenticate(
 ) -> AmazonS3Builder {
     let Some(keys) = keys else {
         let amazon = || format!("https://sts.{region}.{}", domain_of(region));
-        let token_service = variable("AWS_ENDPOINT_URL_STS").unwrap_or_else(amazon);
+        let token_service =
+            configured_endpoint("AWS_ENDPOINT_URL_STS", variable).unwrap_or_else(amazon);
         builder = builder.with_config(AmazonS3ConfigKey::StsEndpoint, token_service);
         for (name, key) in INSTANCE_VARIABLES {
             if let Some(value) = variable(name) {
@@ -152,6 +153,22 @@ fn authenticate(
 
 fn domain_of(region: &str) -> &'static str {
     if region.starts_with("cn-") { "amazonaws.com.cn" } else { "amazonaws.com" }
+}
+
+/// The precedence is that of AWS's tools: the option, the service's variable, and then that of all services.
+fn given_endpoint(
+    options: &StoreOptions,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let configured = |name| configured_endpoint(name, variable);
+    let option = options.endpoint.clone();
+    option.or_else(|| configured("AWS_ENDPOINT_URL_S3")).or_else(|| configured("AWS_ENDPOINT_URL"))
+}
+
+fn configured_endpoint(name: &str, variable: &dyn Fn(&str) -> Option<String>) -> Option<String> {
+    let ignore = variable("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS");
+    let is_ignored = ignore.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    variable(name).filter(|_| !is_ignored)
 }
 
 /// The given URL or else Amazon's, with the name of a `hosted` bucket in front of its host.
@@ -235,6 +252,30 @@ mod tests {
         ] {
             let url = endpoint(given.map(str::to_owned), region, hosted).ok();
             assert_eq!(url.as_ref().map(Url::as_str), expected);
+        }
+    }
+
+    #[test]
+    fn the_endpoint_has_the_precedence_of_aws_tools() {
+        let all = ("AWS_ENDPOINT_URL", "all");
+        let s3 = ("AWS_ENDPOINT_URL_S3", "s3");
+        let ignore = |value| ("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS", value);
+        for (option, variables, expected) in [
+            (None, vec![], None),
+            (None, vec![all], Some("all")),
+            (None, vec![all, s3], Some("s3")),
+            (Some("option"), vec![all, s3], Some("option")),
+            (None, vec![all, s3, ignore("false")], Some("s3")),
+            (None, vec![all, s3, ignore("True")], None),
+            (Some("option"), vec![s3, ignore("true")], Some("option")),
+        ] {
+            let options =
+                StoreOptions { endpoint: option.map(str::to_owned), ..StoreOptions::default() };
+            let variable = |name: &str| {
+                let found = variables.iter().find(|(known, _)| *known == name);
+                found.map(|(_, value)| (*value).to_owned())
+            };
+            assert_eq!(given_endpoint(&options, &variable).as_deref(), expected, "{variables:?}");
         }
     }
 

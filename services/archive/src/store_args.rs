@@ -10,7 +10,8 @@ use quorate_proto::patterns;
 /// How to reach an S3 bucket. A folder needs none of this.
 #[derive(Clone, Debug, Default, Args)]
 pub struct StoreArgs {
-    /// The URL of an S3-compatible server [default: AWS_ENDPOINT_URL, or Amazon S3]
+    /// The URL of an S3-compatible server [default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or
+    /// Amazon S3]
     #[arg(long, value_name = "URL", help_heading = "S3 options")]
     #[arg(env = "QUORATE_ARCHIVE_S3_ENDPOINT", hide_env_values = true)]
     pub s3_endpoint: Option<String>,

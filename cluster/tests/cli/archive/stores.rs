@@ -81,6 +81,20 @@ fn each_failure_of_a_store_has_its_message_and_shows_no_secret() {
 }
 
 #[test]
+fn the_variable_for_s3_names_the_endpoint_before_that_for_all_services() {
+    let cluster = Cluster::of(1);
+    let endpoint = |code| format!("http://127.0.0.1:{}", bucket(Some((403, code)), (403, code)));
+    let mut command = cluster.command(&["archive", "run", "--once", "--to", "s3://b/p"]);
+    command.envs(SECRETS).env("NO_PROXY", "127.0.0.1");
+    command.env_remove("AWS_IGNORE_CONFIGURED_ENDPOINT_URLS");
+    command.env("AWS_ENDPOINT_URL", endpoint("AccessDenied"));
+    command.env("AWS_ENDPOINT_URL_S3", endpoint("SignatureDoesNotMatch"));
+    let output = command.output().unwrap();
+    let message = text(&output.stdout) + &text(&output.stderr);
+    assert!(message.contains("HTTP 403 SignatureDoesNotMatch"), "{output:?}");
+}
+
+#[test]
 fn requests_are_signed_with_the_keys_and_the_region_that_aws_tools_would_use() {
     let cluster = Cluster::of(1);
     let file = cluster.path("keys");
