@@ -335,6 +335,8 @@ fn an_expired_key_is_a_deletion_for_a_follower() {
     assert_eq!([next(), next()], ["0 default 1", "1 kept 2"]);
     ok(&cluster, "put t own 3 --ttl 100ms");
     cluster.wait("expiry", |cluster| cluster.next_offset("t") == 4);
+    assert!(cluster.fails(&words("log table-limits t --default-ttl 1ms"), 1).contains("--yes"));
+    ok(&cluster, "get t default");
     ok(&cluster, "log table-limits t --default-ttl 1ms --yes");
     cluster.wait("expiry by the default", |cluster| cluster.next_offset("t") == 5);
     assert_eq!([next(), next(), next()], ["2 own 3", "3 own  deleted", "4 default  deleted"]);

@@ -29,7 +29,7 @@ pub struct SetTableLimitsArgs {
     /// Whether rows are deleted when their time to live has passed; a restore leaves this off
     #[arg(long, value_enum, value_name = "STATE")]
     pub expiry: Option<super::Switch>,
-    /// On a terminal, don't ask before existing rows expire
+    /// Don't ask before existing rows expire; a script needs it to shorten their --default-ttl
     #[arg(long)]
     pub yes: bool,
 }

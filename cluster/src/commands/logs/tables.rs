@@ -55,10 +55,10 @@ pub(super) fn note_retention(log: &LogInfo, output: Output) {
     }
 }
 
-/// Says that a shorter default applies to existing rows, and on a terminal asks first.
+/// A shorter default deletes existing rows, so it needs a confirmation, also in a script.
 fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Result<(), Failure> {
     let rows = log.table.as_ref().map_or(0, |table| table.keys.saturating_sub(table.keys_with_ttl));
-    if rows == 0 || default_ttl(log).is_some_and(|old| old <= ttl) {
+    if yes || rows == 0 || default_ttl(log).is_some_and(|old| old <= ttl) {
         return Ok(());
     }
     output.note(&format!(
@@ -66,12 +66,7 @@ fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Resul
         units::duration(ttl),
         units::grouped(rows)
     ));
-    match !yes && io::stdin().is_terminal() {
-        true => {
-            confirm::ask(&format!("Set the time to live of {}?", log.name), "nothing was changed")
-        }
-        false => Ok(()),
-    }
+    confirm::ask(&format!("Set the time to live of {}?", log.name), "nothing was changed")
 }
 
 fn is_expiry_off(log: &LogInfo) -> bool {
