@@ -178,6 +178,9 @@ class Cluster:
         text = re.sub(r"10\.0\.\d\.1:7101", f"127.0.0.1:{self.port}", text)
         if OUTSIDE.search(text):
             raise Failure(f"{page.name}:{command.line}: this can't run in a test; mark its block as not run")
+        if text.startswith("quorate gateway") and self.name == "secured":
+            # The pages' calls have no token.
+            text = f"{text.removesuffix('&')} --share-credentials"
         if text.startswith("quorate gateway --kafka"):
             ready = f"until kcat -b {self.kafka} -L -m 1 >/dev/null; do kill -0 $!; sleep 0.1; done"
             return f"{text.removesuffix('&')} &\n{ready}"

@@ -6,3 +6,7 @@ s/\bquorate bench\b/quorate-bench/g
 
 # A renewal needs the cluster's answer about revocations, or --force.
 s/\bquorate cert renew /&--force /
+
+# On a secured cluster, a gateway lends its credentials only with --share-credentials.
+s/^\(\$ quorate gateway\b.*\) &$/\1 --share-credentials \&/
+s/^\(<!-- given: quorate gateway\b.*\) -->$/\1 --share-credentials -->/

@@ -98,7 +98,7 @@ async fn with_principals(args: &LocalClusterArgs) -> Result<Side, Failure> {
 }
 
 /// Writes certificates and their `ca.pem` to `dir`, and returns the settings of nodes that use them.
-pub(crate) fn tls_settings(dir: &Path) -> Result<[String; 4], Failure> {
+pub(crate) fn tls_settings(dir: &Path) -> Result<[String; 5], Failure> {
     let cluster_id = Uuid::new_v4();
     issue(cluster_id, dir).map_err(|why| {
         Failure::refused(format!("can't make certificates in {}: {why}", dir.display()))
@@ -106,6 +106,8 @@ pub(crate) fn tls_settings(dir: &Path) -> Result<[String; 4], Failure> {
     let file = |name: &str| dir.join(name).display().to_string();
     Ok([
         format!("cluster_id={cluster_id}"),
+        // The benchmark prepares and watches its nodes without TLS.
+        "listen.plaintext=allow".to_owned(),
         format!("tls.ca={}", file("ca.pem")),
         format!("tls.certificate={}", file("node-{id}.pem")),
         format!("tls.key={}", file("node-{id}.key")),

@@ -376,7 +376,7 @@ func TestRealNodesKnowTheirCallers(t *testing.T) {
 			config := filepath.Join(c.dir, fmt.Sprintf("node%d.toml", node))
 			text, err := os.ReadFile(config)
 			check(t, err)
-			secured := strings.Replace(string(text), "[listen]", "[listen]\nplaintext = \"forbid\"", 1)
+			secured := string(text)
 			secured += "\n[auth]\nadministrators = [\"root\"]\n\n[tls]\n"
 			secured += fmt.Sprintf("certificate = %q\n", file(fmt.Sprintf("node-%d.pem", node)))
 			secured += fmt.Sprintf("key = %q\nca = %q\n", file(fmt.Sprintf("node-%d.key", node)), file("ca.pem"))

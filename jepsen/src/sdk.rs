@@ -235,6 +235,8 @@ async fn gateway(
 ) -> Result<(Process, String)> {
     let mut gateway = [Process::new(dir.join("gateway.log"))];
     let mut command = gateway_command()?;
+    // The clients send no token, and act as the administrator, like those of the other SDKs.
+    command.arg("--share-credentials");
     command.args(["--listen", "127.0.0.1:0", "--endpoints", nodes]).envs(variables.to_vec());
     gateway[0].start(command)?;
     let url = quorate_local::ready(&gateway, TIMEOUT, async || {

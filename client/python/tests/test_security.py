@@ -23,7 +23,7 @@ def test_nodes_know_their_callers(tmp_path: Path) -> None:
     for node in 1, 2, 3:
         issue("node", str(node), "--address", "node.example")
         settings = tmp_path / f"node{node}.toml"
-        secured = settings.read_text().replace("[listen]", '[listen]\nplaintext = "forbid"')
+        secured = settings.read_text()
         secured += f"""
 [auth]
 administrators = ["root"]

@@ -2,7 +2,11 @@
 //! next to the configuration file, where it outlasts the disk with the data: `quorate-node rebuild` finds the others
 //! by it, and [`super::founding`] sees that there is a cluster.
 
-use std::{fs, io, path::PathBuf};
+use std::{
+    fs, io,
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
 
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -76,7 +80,17 @@ pub fn keep(config: &Config, nodes: Vec<Node>) -> io::Result<()> {
             continue;
         }
         durable::replace(&path, &text)
+            .and_then(|()| make_readable(&path))
             .map_err(|why| io::Error::other(format!("{}: {why}", path.display())))?;
     }
     Ok(())
+}
+
+/// The file holds no secret, and a node that root has started first may run as a service's user later.
+fn make_readable(path: &Path) -> io::Result<()> {
+    match fs::set_permissions(path, fs::Permissions::from_mode(0o644)) {
+        // The file system has no permissions.
+        Err(why) if why.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        changed => changed,
+    }
 }

@@ -61,6 +61,8 @@ impl Cluster {
         };
         let machine = self.builder.add_on_loopback(membership).expect("free ports");
         machine.node.id = id;
+        // This harness asks for statuses and metrics without TLS.
+        machine.node.allows_plaintext = true;
         machine.program = Some(program.into());
         self.nodes.push(machine.process());
     }

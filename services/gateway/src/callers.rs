@@ -108,17 +108,19 @@ pub struct Callers {
 }
 
 impl Callers {
-    /// For the cluster in the global options. Callers without a token get the credentials in them.
+    /// For the cluster in the global options.
     ///
     /// # Errors
     /// An address or a file is invalid.
     pub fn new(global: &Global, admission: Admission) -> Result<Self, Failure> {
-        let client = (!admission.require_token).then(|| sdk::client(global)).transpose()?;
+        let without_credentials = global.without_credentials();
+        let lent = if admission.share_credentials { global } else { &without_credentials };
+        let client = (!admission.require_token).then(|| sdk::client(lent)).transpose()?;
         Ok(Self {
             admission,
             without_token: client.map(|client| Caller::new(client, None)),
             tokens: TokenClients::new(global),
-            anonymous: (sdk::builder(&global.without_credentials()).build()?, Mutex::default()),
+            anonymous: (sdk::builder(&without_credentials).build()?, Mutex::default()),
             known: Mutex::default(),
         })
     }

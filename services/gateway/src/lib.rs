@@ -145,7 +145,7 @@ pub fn run<'a>(
         check_tokens_can_arrive(args)?;
         let admission = args.admission;
         let used =
-            if admission.share_credentials { global.clone() } else { global.without_credentials() };
+            if admission.require_token { global.without_credentials() } else { global.clone() };
         let starting = async {
             service.wait_for_credentials(&used, Site::Own).await;
             service.watch_cluster(&used, Site::Own);
@@ -157,7 +157,7 @@ pub fn run<'a>(
         };
         let app = Arc::new(App {
             service: service.clone(),
-            callers: Callers::new(&used, admission)?,
+            callers: Callers::new(global, admission)?,
             origins: Origins {
                 allowed: args.allowed_origins.clone(),
                 certificate: certificate.clone(),
