@@ -138,6 +138,10 @@ impl Cluster {
             ("QUORATE_KEY", file("client-root.key")),
         ];
         cluster.builder.id = id.to_owned();
+        // The tests read the nodes' metrics without TLS.
+        for machine in &mut cluster.builder.machines {
+            machine.node.allows_plaintext = true;
+        }
         (1..=nodes).for_each(|node| cluster.prepare_node(node));
         cluster.start_all();
         cluster

@@ -35,6 +35,7 @@ mod passing_time;
 mod placement_faults;
 mod placement_services;
 mod placement_status;
+mod private_files;
 mod protection;
 mod proxy;
 mod restore;

@@ -4,7 +4,7 @@ use std::{
     fs,
     io::{BufRead as _, BufReader, Write as _},
     net::TcpListener,
-    process::Output,
+    process::{Command, Output},
     thread,
 };
 
@@ -99,6 +99,10 @@ fn nothing_approves_the_restart_of_a_node_that_cannot_put_its_files_back() {
 
 /// Runs the check on a page that says that the only node of the cluster runs this version.
 fn check_as_release(cluster: &Cluster, version: &str, endpoints: &str) -> Output {
+    command_as_release(cluster, version, endpoints).output().expect("quorate runs")
+}
+
+fn command_as_release(cluster: &Cluster, version: &str, endpoints: &str) -> Command {
     let status = cluster.json(&["status"]);
     let replica = json!({ "group": 0, "role": "leader", "age_ms": 0 });
     let node = json!({
@@ -106,12 +110,13 @@ fn check_as_release(cluster: &Cluster, version: &str, endpoints: &str) -> Output
         "client": cluster.address(1),
         "answers": true,
         "version": version,
+        "certificate_ms": cluster.path("certs").exists().then_some(1),
         "groups": [replica],
     });
     let id = &status["nodes"][0]["cluster_id"];
     let page = serve_once(json!({ "cluster": id, "nodes": [node], "alarms": [] }));
     let args = ["upgrade", "check", "--status-pages", &page];
-    cluster::program(endpoints, &args).output().expect("quorate runs")
+    cluster::program(endpoints, &args)
 }
 
 /// Answers one request with this page, and returns the address for that.
@@ -151,4 +156,19 @@ fn the_levels_of_the_previous_release_are_read_from_its_own_nodes() {
         let said = text(&output.stderr);
         assert_eq!(said.contains("levels were not checked"), warns, "{endpoints}: {said}");
     }
+}
+
+#[test]
+fn a_node_of_the_previous_release_is_named_while_it_accepts_plaintext_next_to_tls() {
+    let mut cluster = Cluster::secured_as("6e2a9c41-7b3d-4f58-a0c6-1d8e5f7b2a93", 1);
+    let output = check_as_release(&cluster, "0.10.0", "");
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    let named = format!("node 1 ({}) has certificates, but also accepts", cluster.address(1));
+    assert!(text(&output.stdout).contains(&named), "{output:?}");
+    let output = command_as_release(&cluster, "0.10.0", "").arg("--plaintext-is-set").output();
+    assert!(output.as_ref().expect("quorate runs").status.success(), "{output:?}");
+
+    cluster.restart_in(vec![("QUORATE_LISTEN_PLAINTEXT", "forbid".to_owned())]);
+    let output = check_as_release(&cluster, "0.10.0", "");
+    assert!(output.status.success(), "{output:?}");
 }

@@ -70,7 +70,7 @@ fn each_kafka_listener_demands_its_own_login() {
             "--kafka-listener={login}={address},login={login},certificate={certificate},key={key}"
         )
     });
-    let options: Vec<String> = options.collect();
+    let options: Vec<String> = options.chain(["--share-credentials".to_owned()]).collect();
     let gateway = Gateway::start(&cluster, &options.iter().map(String::as_str).collect::<Vec<_>>());
 
     assert_eq!(gateway.brokers().len(), 1, "the default listener needs neither TLS nor a login");
@@ -102,7 +102,7 @@ fn the_http_port_serves_only_tls_and_follows_its_files() {
     // Without its key, a monitored gateway waits, and says why.
     let key = path(&cluster, "web.key");
     let mut command = cluster.command(&["gateway", "--listen", &address, "--metrics", &metrics]);
-    command.args(["--http-certificate", &files[0], "--http-key", &key]);
+    command.args(["--http-certificate", &files[0], "--http-key", &key, "--share-credentials"]);
     let mut process = Process::new(cluster.path("https.log"));
     process.start(command).expect("quorate runs");
     cluster.wait("the cause", |_| cluster.fails(&check_ready, 1).contains("credential_file"));

@@ -44,7 +44,7 @@ fn templates(description: &Value, schema: &Value) -> BTreeSet<String> {
 fn every_body_is_checked_before_it_is_decoded() {
     let cluster = Cluster::secured_as("3d0c7b1e-52a4-4f86-9c1d-7e2b8a64f053", 1);
     cluster.ok(&["log", "create", "l"]);
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &["--share-credentials"]);
     let description = gateway.get("/openapi.json").with(200);
     let stranger = format!("Bearer {}", AccessToken::generate().secret());
     let fillings = [

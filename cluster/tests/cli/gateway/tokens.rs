@@ -1,7 +1,9 @@
 //! The principal as which the gateway calls the cluster.
 
+use kafka_protocol::messages::MetadataRequest;
+
 use super::client::Gateway;
-use crate::cluster::Cluster;
+use crate::{cluster::Cluster, kafka};
 
 #[test]
 fn callers_act_with_their_own_tokens() {
@@ -10,7 +12,7 @@ fn callers_act_with_their_own_tokens() {
     cluster.ok(&["access", "add", "billing", "--allow", "append:l"]);
     let token = cluster.ok(&["access", "token", "billing"]);
     let shown = format!("Bearer {}", token.trim());
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &["--share-credentials"]);
     let strict = Gateway::start(&cluster, &["--require-token"]);
     let append = |gateway: &Gateway, token: &str| {
         let headers = [("authorization", token), ("idempotency-key", &gateway.address)];
@@ -42,13 +44,45 @@ fn callers_act_with_their_own_tokens() {
 }
 
 #[test]
+fn no_gateway_lends_its_credentials_whenever_the_cluster_becomes_secured() {
+    let mut cluster = Cluster::of(1);
+    cluster.ok(&["log", "create", "l"]);
+    cluster.ok(&["access", "add", "root", "--allow", "admin"]);
+    let file = cluster.path("root.token");
+    let file = file.to_str().expect("UTF-8");
+    cluster.ok(&["access", "token", "root", "--save", file]);
+    let as_root = ["--token-file", file];
+    let early = Gateway::start(&cluster, &as_root);
+    let kafka = kafka::harness::Gateway::start(&cluster, &as_root);
+    early.post("l", "text/plain", "secret").with(200);
+    assert_eq!(kafka.brokers().len(), 1);
+
+    cluster.ok(&["access", "enforce", "--token-file", file]);
+    let mut stranger = kafka.connect();
+    stranger.send(9, &MetadataRequest::default());
+    assert_eq!(stranger.receive_frame(), None);
+    kafka.await_line("--share-credentials");
+
+    cluster.kill_node(1);
+    let during_outage = Gateway::start(&cluster, &as_root);
+    cluster.start_node(1);
+    cluster.wait("the node serves", |it| {
+        it.quorate(&["read", "l", "--token-file", file]).status.success()
+    });
+    for gateway in [&early, &during_outage] {
+        assert_eq!(gateway.get("/v1/logs/l/records").status, 401);
+        assert_eq!(gateway.send("DELETE", "/v1/logs/l", &[], b"").status, 401);
+    }
+}
+
+#[test]
 fn a_viewer_gets_records_and_cursors_but_no_claim() {
     let cluster = Cluster::secured();
     cluster.ok(&["log", "create", "l"]);
     cluster.ok(&["cursor", "move", "l", "c", "--to", "oldest"]);
     cluster.ok(&["access", "add", "monitor", "--allow", "view:l"]);
     let shown = format!("Bearer {}", cluster.ok(&["access", "token", "monitor"]).trim());
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &["--share-credentials"]);
     gateway.post("l", "text/plain", "a").with(200);
     for (method, path, body, status) in [
         ("GET", "", "", 200),
@@ -76,7 +110,8 @@ fn under_any_name_a_read_needs_a_token_that_the_cluster_checks() {
     secured.ok(&["access", "add", "reader", "--allow", "read:*"]);
     let token = format!("Bearer {}", secured.ok(&["access", "token", "reader"]).trim());
     let gateway = Gateway::start(&secured, &[]);
-    assert_eq!((read(&gateway, &token), read(&gateway, "")), (200, 403));
+    assert_eq!((read(&gateway, &token), read(&gateway, "")), (200, 401));
+    assert_eq!(read(&Gateway::start(&secured, &["--share-credentials"]), ""), 403);
     assert_eq!(read(&Gateway::start(&secured, &["--require-token"]), ""), 401);
 
     let open = Cluster::of(1);

@@ -103,7 +103,7 @@ impl Scene {
         let builder = builder.ca_file(cluster.path("certs/ca.pem")).token_file(&token);
         let client = runtime.block_on(async { builder.build().unwrap() });
 
-        let gateway = Gateway::start(&cluster, &["--kafka-transactions"]);
+        let gateway = Gateway::start(&cluster, &["--kafka-transactions", "--share-credentials"]);
         let mut connection = gateway.connect();
         connection.create_topic(TOPIC, 1, &[("retention.ms", "3600000")]);
         // It makes the passes over the groups frequent.

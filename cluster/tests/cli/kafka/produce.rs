@@ -211,7 +211,7 @@ fn settings_and_refusals_take_effect() {
 #[test]
 fn the_permission_to_append_is_enough_and_necessary() {
     let cluster = Cluster::secured_as("8a1f3c52-0b7d-4e69-b2c4-5d6e7f809a1b", 1);
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &["--share-credentials"]);
     gateway.connect().create_topic("t", 2, &[]);
     for (action, expected) in [("read", Err(TopicAuthorizationFailed)), ("append", Ok(()))] {
         let rules = [format!("{action}:t"), format!("{action}:t/*")];

@@ -144,7 +144,8 @@ fn a_gateway_outlasts_an_expired_and_a_refused_certificate() {
     certify(&cluster, &authority, "writer", 0);
     let issued_s = units::now_ms() / 1000;
     cluster.wait("the certificate expires", |_| units::now_ms() / 1000 > issued_s);
-    let mut command = unprivileged(&cluster, &["gateway", "--timeout", "3s"]);
+    let mut command =
+        unprivileged(&cluster, &["gateway", "--timeout", "3s", "--share-credentials"]);
     command.env("QUORATE_CA", cluster.path("both.pem"));
     command.arg("--certificate").arg(cluster.path("own.pem"));
     command.arg("--tls-key").arg(cluster.path("own.key"));

@@ -89,7 +89,7 @@ fn a_request_takes_one_entry_and_may_exceed_the_budget() {
 #[test]
 fn each_partition_of_a_request_has_its_own_outcome() {
     let cluster = Cluster::secured_as("3c9d5e71-6a2f-4b08-9d13-7e4f0a5b6c2d", 1);
-    let gateway = Gateway::start(&cluster, &[]);
+    let gateway = Gateway::start(&cluster, &["--share-credentials"]);
     gateway.connect().create_topic("t", 4, &[]);
     gateway.connect().create_topic("closed", 1, &[]);
     cluster.ok(&["access", "add", "app", "--allow", "append:t/#", "--allow", "read:closed"]);
