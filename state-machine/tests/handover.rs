@@ -6,7 +6,7 @@ use quorate_state_machine::{
     level::FormatLevel,
     mirror::{Handover, Role},
     outcome::{Accepted, Refused},
-    producers::Counting,
+    producers::{Counting, Search},
     retention::Retention,
     types::*,
 };
@@ -119,7 +119,8 @@ fn a_producer_continues_although_none_of_its_batches_was_copied() {
         (0..appends).for_each(|number| drop(origin.ok(numbered(number))));
         let log = origin.log();
         let all = Offset(0)..log.next_offset;
-        let producers = origin.state.reader().unwrap().producers_in(&log, &all).unwrap();
+        let mut search = Search::new(log.incarnation, all.clone(), TimestampMs(0));
+        let producers = origin.state.reader().unwrap().next_producers(&mut search).unwrap();
         let early =
             SourceLog { handover: Handover { producers, ..Handover::default() }, ..source() };
         let trimmed =

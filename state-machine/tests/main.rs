@@ -11,6 +11,7 @@ mod decided;
 mod entry;
 mod golden;
 mod handover;
+mod idempotency_keys;
 mod large_records;
 mod large_rows;
 mod limit_changes;

@@ -15,8 +15,6 @@ use crate::runtime::Moment;
 
 /// How long logs remember a producer.
 const REMEMBERED: Duration = Duration::from_secs(24 * 60 * 60);
-/// Each earlier count costs an append another round of calls.
-const MAX_GROWTHS: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Growth {
@@ -33,12 +31,12 @@ fn recent(value: &str, now_ms: u64) -> Vec<Growth> {
     let is_recent = |growth: &Growth| {
         growth.from > 0 && Duration::from_millis(now_ms.saturating_sub(growth.at_ms)) < REMEMBERED
     };
-    value.split(',').filter_map(parse).filter(is_recent).take(MAX_GROWTHS).collect()
+    value.split(',').filter_map(parse).filter(is_recent).collect()
 }
 
 fn value_of(growths: &[Growth]) -> String {
     let each = growths.iter().map(|Growth { from, at_ms }| format!("{from}@{at_ms}"));
-    each.take(MAX_GROWTHS).collect::<Vec<_>>().join(",")
+    each.collect::<Vec<_>>().join(",")
 }
 
 impl Topic {
@@ -74,6 +72,12 @@ mod tests {
     fn growths_are_forgotten_after_a_day() {
         let day_ms = REMEMBERED.as_millis() as u64;
         assert_eq!(recent("8@5,x,0@5,4@0", day_ms), [Growth { from: 8, at_ms: 5 }]);
+    }
+
+    #[test]
+    fn every_growth_of_the_last_day_is_kept() {
+        let growths: Vec<_> = (1..50).map(|from| Growth { from, at_ms: 0 }).collect();
+        assert_eq!(recent(&value_of(&growths), 0), growths);
     }
 
     proptest! {

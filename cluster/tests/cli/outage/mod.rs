@@ -109,6 +109,22 @@ fn the_setting_decides_how_much_of_an_outage_counts_as_age() {
 }
 
 #[test]
+fn an_idle_log_removes_its_expired_producers() {
+    let Some(clock) = clock() else { return };
+    let mut cluster = Cluster::of(1);
+    let append =
+        ["append", "orders", "--create", "--producer-id", "0123456789abcdef0123456789abcdef"];
+    assert!(cluster.quorate_with(&append, b"a\n").status.success());
+    let producers =
+        |cluster: &Cluster| cluster.json(&["log", "describe", "orders"])["producers"].clone();
+    assert_eq!(producers(&cluster), 1);
+    clock.set(3);
+    let limit = ("QUORATE_STATE_MAX_CLOCK_JUMP_S", "30d".to_owned());
+    cluster.restart_in([clock.variables(), vec![limit]].concat());
+    cluster.wait("the sweep", |cluster| producers(cluster) == 0);
+}
+
+#[test]
 fn after_an_outage_a_topic_can_get_a_longer_retention_before_it_is_trimmed() {
     let Some(clock) = clock() else { return };
     let mut cluster = Cluster::of(1);

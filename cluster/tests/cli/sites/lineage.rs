@@ -3,7 +3,7 @@
 use std::{fs, path::Path};
 
 use quorate_client::{
-    Consistency, LogInfo,
+    AppendOptions, Consistency, LogInfo, ProducerId,
     copy::{Cut, KnownLog, LinkKey, LogChange, Open, WrittenKeys},
 };
 use serde_json::json;
@@ -148,8 +148,8 @@ fn a_rejoin_brings_back_the_rows_and_records_that_only_the_old_site_had_removed(
     }
 }
 
-/// The offsets of the rows that a site with one group exports to a mirror.
-fn exported_rows(site: &Site, known: KnownLog) -> Vec<u64> {
+/// What a site with one group exports to a mirror.
+fn exported(site: &Site, known: KnownLog) -> Vec<LogChange> {
     block_on(async {
         let client = site.client();
         let link = client.list_links(true).await.unwrap().links.remove(0);
@@ -164,14 +164,38 @@ fn exported_rows(site: &Site, known: KnownLog) -> Vec<u64> {
         };
         let mut export = client.export(open, vec![known]).await.unwrap();
         export.request(Cut { without_batches: false });
-        let changes: Vec<LogChange> = export.next().await.unwrap().changes;
-        changes
-            .into_iter()
-            .filter_map(|change| change.rows)
-            .flat_map(|rows| rows.rows)
-            .map(|row| row.offset)
-            .collect()
+        export.next().await.unwrap().changes
     })
+}
+
+fn exported_rows(site: &Site, known: KnownLog) -> Vec<u64> {
+    let rows = exported(site, known).into_iter().filter_map(|change| change.rows);
+    rows.flat_map(|rows| rows.rows).map(|row| row.offset).collect()
+}
+
+#[test]
+fn a_mirror_gets_only_the_trimmed_keys_that_it_lacks() {
+    let (eu, us) = Site::pair();
+    eu.ok(&["log", "create", "l"]);
+    let append = |site: &Site, key: u8| {
+        let options =
+            AppendOptions { producer: Some((ProducerId([key; 16]), 0)), ..Default::default() };
+        block_on(async { site.client().append_with("l", "x", &options).await.unwrap() })
+    };
+    (0..4).for_each(|key| drop(append(&eu, key)));
+    eu.ok(&["log", "trim", "l", "--before", "3", "--yes"]);
+    us.mirror("dr", &eu, "l").stop();
+    let incarnation = info(&eu, "l").incarnation;
+    let keys = |next_offset, producers_until| -> Vec<u8> {
+        let name = "l".to_owned();
+        let known =
+            KnownLog { name, incarnation, next_offset, producers_until, ..KnownLog::default() };
+        let producers = exported(&eu, known).into_iter().flat_map(|change| change.producers);
+        producers.map(|producer| producer.id[0]).collect()
+    };
+    assert_eq!([keys(4, 4), keys(2, 2), keys(4, 0)], [vec![], vec![2], vec![0, 1, 2]]);
+    promote(&us, "dr");
+    assert!((0..4).all(|key| append(&us, key).deduplicated));
 }
 
 #[test]

@@ -77,14 +77,6 @@ fn fingerprint(bytes: &[u8]) -> u64 {
     u64::from_le_bytes(*digest.first_chunk().expect("a digest has more bytes")).max(1)
 }
 
-/// The search for the producers of the batches that a mirror may never have seen, or has seen before a fork. It has
-/// those of the records below `until`, which was the log's end at the time `at`.
-fn missed_producers(log: &LogDescription, until: Offset, at: TimestampMs) -> Option<Search> {
-    let forked_at = log.lineage.last().map_or(Offset(0), |last| last.next_offset);
-    let offsets = until..log.start_offset.max(forked_at);
-    (log.producers > 0 && !offsets.is_empty()).then(|| Search::new(log.incarnation, offsets, at))
-}
-
 impl Known {
     pub(super) fn new(
         group: GroupId,
@@ -457,7 +449,6 @@ impl Cut<'_> {
         let KnownState { log: mut known, cursors: sent_cursors, mut producers_at } =
             known.unwrap_or_default();
         if continues.is_some() {
-            // A cut forgets producers whose earlier appends stay.
             (known.producers_until, producers_at) = (0, TimestampMs(0));
         }
         let refills = self.known.for_link && self.known.follows_forks;
@@ -484,10 +475,14 @@ impl Cut<'_> {
             let mut changed = self.changed_pages(&log, &exported.pages, sent_cursors.as_ref())?;
             changed.extend(cursors);
             self.queue(first, changed, &prints, sent_cursors);
+            // The mirror may never have seen these batches, or a cut has made it forget their producers.
+            let forked_at = log.lineage.last().map_or(Offset(0), |last| last.next_offset);
+            let end = if continues.is_some() { next } else { log.start_offset.max(forked_at) };
+            let missed = from.min(Offset(known.producers_until))..end;
             // A partial copy may still be getting its own producers.
-            if let Some(rest) = rest.as_mut().filter(|_| self.known.for_link && !is_partial) {
-                let until = from.min(Offset(known.producers_until));
-                rest.producers = missed_producers(&log, until, producers_at);
+            let is_wanted = self.known.for_link && !is_partial && log.producers > 0;
+            if let Some(rest) = rest.as_mut().filter(|_| is_wanted && !missed.is_empty()) {
+                rest.producers = Some(Search::new(log.incarnation, missed, producers_at));
             }
         }
         if !is_partial {
