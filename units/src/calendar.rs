@@ -85,6 +85,11 @@ impl<'a> Parts<'a> {
         self.year.is_some() && (self.offset.is_some() || self.zone_name.is_some_and(is_utc))
     }
 
+    /// Whether the text is a time of day that doesn't name its day.
+    pub(crate) fn lacks_day(&self) -> bool {
+        self.day.is_none() && self.days_from_today.is_none()
+    }
+
     /// Completes the parts with the local zone, today's date and midnight.
     pub(crate) fn resolve(
         &self,

@@ -12,53 +12,53 @@ const DAY_NS: u64 = 86_400 * SECOND_NS;
 /// The longest duration with a unit. Its milliseconds can be added to any timestamp.
 const MAX_NS: u128 = u32::MAX as u128 * DAY_NS as u128;
 
-/// Parses a duration, which may be zero. A number without a unit is seconds; see [`warning`].
+/// Parses a duration. Only zero needs no unit.
 ///
 /// # Errors
 /// A message that shows the accepted forms.
 pub fn parse(text: &str) -> Result<Duration, String> {
     match text.trim().parse::<f64>() {
-        Ok(seconds) => Duration::try_from_secs_f64(seconds).map_err(|_| refusal(text)),
-        Err(_) => parse_with_unit(text),
+        Ok(0.0) => Ok(Duration::ZERO),
+        _ => signed(text).and_then(|length| length.try_into().ok()).ok_or_else(|| refusal(text)),
     }
 }
 
-/// Parses a duration that must have a unit.
+/// Parses how long data or a credential is kept. Such a period is often months, so `6m` is refused.
 ///
 /// # Errors
 /// A message that shows the accepted forms.
-pub fn parse_with_unit(text: &str) -> Result<Duration, String> {
-    signed(text).and_then(|length| length.try_into().ok()).ok_or_else(|| refusal(text))
-}
-
-/// What the user must be told if [`parse`] has to assume what `text` means. It is ASCII.
-#[must_use]
-pub fn warning(text: &str) -> Option<String> {
-    let length = parse(text).ok().filter(|length| !length.is_zero())?;
-    let seconds = length.as_secs_f64();
-    if text.trim().parse::<f64>().is_ok() {
-        let plural = if length == Duration::from_secs(1) { "" } else { "s" };
-        return Some(format!(
-            "{seconds} has no unit, and is read as {seconds} second{plural}; write {seconds}s, or \
-             use another unit: ms, m, h, d"
+pub fn parse_period(text: &str) -> Result<Duration, String> {
+    let length = parse(text)?;
+    let (number, name) = split_while(text.trim(), |c| !c.is_alphabetic());
+    if name == "m" && !length.is_zero() {
+        let number = number.trim_end();
+        return Err(format!(
+            "{text:?} could be minutes or months: write {number}min, or a number of days, such as 180d"
         ));
     }
-    let (_, after_comma) = text.split_once(',')?;
-    let (digits, _) = split_while(after_comma, |c| c.is_ascii_digit());
-    (digits.len() == 3).then(|| {
-        format!("the comma is read as a decimal point, which makes {seconds}s; leave it out")
-    })
+    Ok(length)
 }
 
 /// A duration that is negative with `-` before it or `ago` after it.
 pub(crate) fn signed(text: &str) -> Option<SignedDuration> {
     let text = text.trim();
+    if has_unclear_comma(text) {
+        return None;
+    }
     let sum = match text.strip_prefix('-').or_else(|| text.strip_suffix(" ago")) {
         Some(terms) => sum_of(terms).map(|length| -length),
         None => sum_of(text.strip_prefix('+').unwrap_or(text)),
     };
     // The library reads ISO 8601 (PT90S), clock notation (01:30:00) and decimal commas.
     sum.or_else(|| text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok())
+}
+
+/// In `1,500ms`, the comma separates thousands in some countries, and decimals in others.
+fn has_unclear_comma(text: &str) -> bool {
+    text.match_indices(',').any(|(at, _)| {
+        let (digits, _) = split_while(&text[at + 1..], |c| c.is_ascii_digit());
+        digits.len() == 3 && text[..at].ends_with(|c: char| c.is_ascii_digit())
+    })
 }
 
 /// Adds up terms such as `1h 30m`. Their units must decrease, since `1m 30m` is a typing error.
@@ -106,9 +106,18 @@ fn may_be_months(name: &str) -> bool {
 }
 
 fn refusal(text: &str) -> String {
-    let advice = match text.split(|c: char| !c.is_alphabetic()).any(may_be_months) {
-        true => "months differ in length, so use days (30d); minutes are m",
-        false => "use 250ms, 10s, 1h 30m, 7d or 1y",
+    let number = text.trim();
+    if decimal::times(number, 1).is_some() {
+        return format!(
+            "{number} has no unit: write {number}s, {number}min, {number}h or {number}d"
+        );
+    }
+    let advice = if text.split(|c: char| !c.is_alphabetic()).any(may_be_months) {
+        "months differ in length, so use days (30d); minutes are min"
+    } else if has_unclear_comma(text) {
+        "the comma could separate thousands or decimals, so leave it out, or write a point"
+    } else {
+        "use 250ms, 10s, 1h 30m, 7d or 1y"
     };
     format!("{text:?} is not a duration: {advice}")
 }
@@ -120,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_type_needs_no_warning() {
+    fn what_people_type() {
         for (text, ms) in [
             ("0", 0),
             ("0 h", 0),
@@ -134,34 +143,40 @@ mod tests {
             ("1y", 365 * 86_400_000),
         ] {
             assert_eq!(parse(text), Ok(Duration::from_millis(ms)), "{text}");
-            assert_eq!(warning(text), None, "{text}");
         }
     }
 
     #[test]
-    fn an_unclear_duration_is_refused_or_explained() {
+    fn an_unclear_duration_is_refused() {
         for text in ["", "s", "-1", "-1s", "1h ago", "1h 30", "1m 30m", "1:30", "NaN", "1e400"] {
             assert!(parse(text).unwrap_err().contains("use 250ms"), "{text}");
         }
         for text in ["1M", "6 months", "P1M"] {
             assert!(parse(text).unwrap_err().contains("use days"), "{text}");
         }
-        assert!(warning("1,500ms").unwrap().contains("0.0015s"));
+        assert!(parse("1,500ms").unwrap_err().contains("the comma"));
+    }
+
+    #[test]
+    fn a_period_takes_minutes_only_where_they_cannot_be_months() {
+        for text in ["6m", "6 m", "1.5m", "120m"] {
+            assert!(parse_period(text).unwrap_err().contains("minutes or months"), "{text}");
+        }
+        for text in ["6min", "6 minutes", "6m 00s", "0h 6m", "360s", "PT6M"] {
+            assert_eq!(parse_period(text), Ok(Duration::from_secs(360)), "{text}");
+        }
     }
 
     proptest! {
         #[test]
-        fn a_number_alone_is_seconds_with_a_warning(seconds in 1..u32::MAX) {
-            let text = seconds.to_string();
-            prop_assert_eq!(parse(&text), Ok(Duration::from_secs(seconds.into())));
-            prop_assert!(warning(&text).is_some());
-            prop_assert!(parse_with_unit(&text).is_err());
+        fn a_number_alone_is_refused(text in "[1-9][0-9]{0,9}(\\.[0-9]{1,3})?") {
+            prop_assert!(parse(&text).unwrap_err().contains("has no unit"));
         }
 
         /// Released versions left all durations to the library.
         #[test]
         fn released_spellings_keep_their_meaning(
-            text in "[+-]?([0-9]{1,2}(w|d| days),? )?[0-9]{1,4}([.,][0-9]{1,3})? ?(h|m|mins|s|ms|millis|us)",
+            text in "[+-]?([0-9]{1,2}(w|d| days),? )?[0-9]{1,4}(\\.[0-9]{1,3}|,[0-9]{1,2})? ?(h|m|mins|s|ms|millis|us)",
         ) {
             let span: Span = text.parse().unwrap();
             let released = span.to_duration(SpanRelativeTo::days_are_24_hours()).unwrap();
@@ -170,8 +185,8 @@ mod tests {
 
         #[test]
         fn any_text_gets_an_answer(text in "\\PC{0,12}|([0-9.,]{1,45} ?[a-zµ]{0,2}){1,3}") {
-            if let Some(warning) = warning(&text) {
-                prop_assert!(warning.is_ascii() && parse(&text).is_ok());
+            if let Ok(length) = parse_period(&text) {
+                prop_assert_eq!(parse(&text), Ok(length));
             }
         }
     }

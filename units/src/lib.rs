@@ -8,8 +8,8 @@
 //! | `calendar` | dates and times of day: `yesterday 14:30`, the output of `date` |
 //! | `decimal` | the numbers in durations and sizes |
 //!
-//! Each parser accepts what Quorate prints. A text with several meanings is refused, or the caller
-//! gets the chosen meaning to show to the user. Nothing here reads a clock.
+//! Each parser accepts what Quorate prints. A text with several meanings is refused.
+//! Nothing here reads a clock.
 
 mod calendar;
 mod decimal;

@@ -1,5 +1,4 @@
-//! Points in time, as people type them. If a text has several meanings, it is refused, or the meaning
-//! is shown to the user.
+//! Points in time, as people type them.
 
 use jiff::{Timestamp, Zoned, civil::Date, tz::TimeZone};
 
@@ -20,6 +19,18 @@ const ACCEPTED: &str = "use how long ago (10m, 2h, 3d), now, yesterday, 08:30, 2
 /// A Unix time before this one, in 1973, was probably meant as something else.
 pub const PLAUSIBLE_FROM_MS: u64 = 100_000_000_000;
 
+/// How far a start may be ahead of this machine's clock, because it was copied from another machine.
+const MAX_SKEW_MS: i64 = 60_000;
+
+/// What starts at a time. Records before that time are skipped.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Start {
+    /// A read or a tail, which can be repeated.
+    Read,
+    /// A cursor, whose workers never get the skipped records.
+    Cursor,
+}
+
 /// Parses a time. Without a `local` zone, a date or a time of day must name its zone.
 ///
 /// # Errors
@@ -37,6 +48,12 @@ pub fn parse(text: &str, now: Timestamp, local: Option<&TimeZone>) -> Result<Mom
         return Err(format!("{text:?} could be a date or Unix time: {ACCEPTED}"));
     }
     if let Some(ms) = unix(text.strip_prefix('@').unwrap_or(text)) {
+        if (1..PLAUSIBLE_FROM_MS).contains(&ms) && !text.starts_with('@') {
+            return Err(format!(
+                "{text} has no unit: write {text}min, {text}h or {text}d for how long ago, or \
+                 @{text} for a Unix time"
+            ));
+        }
         return Ok(Moment { ms, interpreted_as: None });
     }
     if let Ok(time) = text.parse() {
@@ -50,21 +67,43 @@ pub fn parse(text: &str, now: Timestamp, local: Option<&TimeZone>) -> Result<Mom
     // "10m", "10m ago" and "-10m" are all ten minutes ago.
     let age =
         duration::signed(text).ok_or_else(|| format!("{text:?} is not a time: {ACCEPTED}"))?;
-    let time = now.checked_sub(age.abs()).unwrap_or(Timestamp::MIN);
-    let is_unclear = age.is_positive() && text.contains([':', '+']);
-    moment(time, is_unclear.then(|| format!("{time:.0} (that long ago)")))
+    if age.is_positive() && text.contains([':', '+']) {
+        return Err(format!("{text:?} could be in the past or in the future: {ACCEPTED}"));
+    }
+    moment(now.checked_sub(age.abs()).unwrap_or(Timestamp::MIN), None)
 }
 
-/// What the user must be told if `text` is a number that is too small for a recent Unix time.
-#[must_use]
-pub fn warning(text: &str) -> Option<String> {
+/// Parses the time at which something starts.
+///
+/// # Errors
+/// Those of [`parse`]. The time is in the future, or it doesn't name its day and starts a cursor.
+pub fn parse_start(
+    text: &str,
+    start: Start,
+    now: Timestamp,
+    local: Option<&TimeZone>,
+) -> Result<Moment, String> {
     let text = text.trim();
-    unix(text).filter(|ms| (1..PLAUSIBLE_FROM_MS).contains(ms)).map(|_| {
-        format!(
-            "{text} has no unit, and is read as seconds since 1970; for how long ago, write \
-             {text}m, {text}h or {text}d"
-        )
-    })
+    let moment = parse(text, now, local)?;
+    let is_future = moment.ms > (now.as_millisecond() + MAX_SKEW_MS).max(0).unsigned_abs();
+    let lacks_day = Parts::of(text).is_some_and(|parts| parts.lacks_day());
+    if lacks_day && is_future {
+        return Err(format!(
+            "{text:?} is still in the future today: write 'yesterday {text}', or add the date"
+        ));
+    }
+    if lacks_day && start == Start::Cursor {
+        return Err(format!(
+            "{text:?} could be today's or yesterday's, and the wrong one skips records: write \
+             'today {text}' or 'yesterday {text}'"
+        ));
+    }
+    if is_future {
+        return Err(format!(
+            "{text:?} is in the future, so all records until then would be skipped"
+        ));
+    }
+    Ok(moment)
 }
 
 fn shown(time: &Zoned) -> String {
@@ -187,15 +226,40 @@ mod tests {
             "1e3",
             "20261121",
             "20261121083000",
+            "48:00:00",
+            "+10m",
         ] {
             let error = berlin(text).unwrap_err();
             assert!(error.contains("use how long ago (10m"), "{text:?}: {error}");
         }
         assert!(berlin("1960-01-01").unwrap_err().contains("before 1970"));
-        // Before every record in any unit, like 0.
-        assert_eq!(berlin("10").unwrap().ms, 10_000);
-        assert!(warning("10").unwrap().contains("write 10m"));
-        assert_eq!(warning("1795249800"), None);
+        assert!(berlin("10").unwrap_err().contains("10 has no unit"));
+        assert_eq!(berlin("@10").unwrap().ms, 10_000);
+    }
+
+    #[test]
+    fn a_start_that_may_skip_records_is_refused() {
+        let now = Timestamp::from_millisecond(NOW as i64).unwrap();
+        let utc = TimeZone::UTC;
+        for (text, of_read, of_cursor) in [
+            ("10m", None, None),
+            ("today 08:00", None, None),
+            ("yesterday 23:30", None, None),
+            ("2026-11-21T08:30:30Z", None, None),
+            ("08:00", None, Some("today's or yesterday's")),
+            ("8am UTC", None, Some("today's or yesterday's")),
+            ("23:30", Some("'yesterday 23:30'"), Some("'yesterday 23:30'")),
+            ("Dec 30", Some("is in the future"), Some("is in the future")),
+            ("2026-11-21T08:32:00Z", Some("is in the future"), Some("is in the future")),
+        ] {
+            for (start, refusal) in [(Start::Read, of_read), (Start::Cursor, of_cursor)] {
+                let parsed = parse_start(text, start, now, Some(&utc));
+                match refusal {
+                    Some(why) => assert!(parsed.unwrap_err().contains(why), "{text} {start:?}"),
+                    None => assert_eq!(parsed, parse(text, now, Some(&utc)), "{start:?}"),
+                }
+            }
+        }
     }
 
     #[test]
@@ -208,7 +272,6 @@ mod tests {
             ("Nov 20 09:33:52", "2026-11-20T09:33:52+01:00"),
             ("Sun Oct 25 02:30:00 CEST 2026", "2026-10-25T02:30:00+02:00"),
             ("Sun Oct 25 02:30:00 CET 2026", "2026-10-25T02:30:00+01:00"),
-            ("48:00:00", "2026-11-19T08:30:00Z (that long ago)"),
         ] {
             let moment = berlin(text).unwrap();
             assert_eq!(moment.interpreted_as.as_deref(), Some(shown), "{text}");

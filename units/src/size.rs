@@ -1,30 +1,28 @@
 //! Numbers of bytes. All units are binary: `1k`, `1KB`, `1Ki` and `1KiB` are 1,024 bytes.
 
-use crate::decimal::{self, is_digits, split_while};
+use crate::decimal::{self, split_while};
 
-/// Parses a size, which may be zero. A number without a unit is bytes; see [`warning`].
+/// Parses a size. Only zero needs no unit.
 ///
 /// # Errors
 /// A message that shows the accepted forms.
 pub fn parse(text: &str) -> Result<u64, String> {
     let (number, name) = split_while(text.trim(), |c| c.is_ascii_digit() || ".,".contains(c));
-    let bytes = match name.trim_start().to_ascii_lowercase().as_str() {
+    let name = name.trim_start();
+    let bytes = match name.to_ascii_lowercase().as_str() {
         "" => number.parse().ok(),
         "b" | "byte" | "bytes" => whole(number),
         name => unit_bytes(name).and_then(|unit| scaled(number, unit)),
     };
-    bytes.ok_or_else(|| format!("{text:?} is not a size: use 512B, 64KiB, 1.5GB or 10Gi"))
-}
-
-/// What the user must be told if [`parse`] has to assume what `text` means.
-#[must_use]
-pub fn warning(text: &str) -> Option<String> {
-    let bytes = parse(text).ok().filter(|bytes| *bytes > 0 && is_digits(text.trim()))?;
-    let plural = if bytes == 1 { "" } else { "s" };
-    Some(format!(
-        "{bytes} has no unit, and is read as {bytes} byte{plural}; write {bytes}B, or use another \
-         unit: KiB, MiB, GiB"
-    ))
+    match (bytes, name) {
+        (None, _) => Err(format!("{text:?} is not a size: use 512B, 64KiB, 1.5GB or 10Gi")),
+        (Some(1..), "") => Err(format!(
+            "{number} has no unit: write {number}B, {number}KiB, {number}MiB or {number}GiB"
+        )),
+        // Elsewhere in Quorate it is minutes, and in Kubernetes it is thousandths.
+        (Some(1..), "m") => Err(format!("{text:?} has an ambiguous unit: write {number}MiB")),
+        (Some(bytes), _) => Ok(bytes),
+    }
 }
 
 /// Bytes have no fractions, so a comma can only separate thousands.
@@ -52,7 +50,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_people_type_needs_no_warning() {
+    fn what_people_type() {
         for (text, bytes) in [
             ("0", 0),
             ("0.0 GiB", 0),
@@ -62,7 +60,6 @@ mod tests {
             ("10Gi", 10 << 30),
         ] {
             assert_eq!(parse(text), Ok(bytes), "{text}");
-            assert_eq!(warning(text), None, "{text}");
         }
     }
 
@@ -72,6 +69,8 @@ mod tests {
         {
             assert!(parse(text).unwrap_err().contains("use 512B"), "{text}");
         }
+        assert!(parse("50").unwrap_err().contains("has no unit"));
+        assert!(parse("50m").unwrap_err().contains("write 50MiB"));
     }
 
     proptest! {
@@ -86,9 +85,9 @@ mod tests {
         }
 
         #[test]
-        fn only_a_number_alone_gets_a_warning(text in "[0-9]{1,21}|[0-9.,]{1,45}\\PC{0,3}") {
-            let is_number = text.trim().parse::<u64>().is_ok_and(|bytes| bytes > 0);
-            prop_assert_eq!(warning(&text).is_some(), is_number);
+        fn only_zero_needs_no_unit(text in "[0-9]{1,21}|[0-9.,]{1,45}\\PC{0,3}") {
+            let has_unit = text.contains(char::is_alphabetic);
+            prop_assert!(has_unit || matches!(parse(&text), Ok(0) | Err(_)));
         }
     }
 }

@@ -120,7 +120,7 @@ impl Expiring {
 /// after the command has chosen the expiry, so this rounds.
 fn valid_option(lifetime: Duration) -> String {
     let seconds = lifetime.as_secs();
-    let units = [(86_400, "d"), (3_600, "h"), (60, "m")];
+    let units = [(86_400, "d"), (3_600, "h"), (60, "min")];
     let (size, unit) = units.into_iter().find(|(size, _)| seconds >= 2 * size).unwrap_or((1, "s"));
     format!(" --valid {}{unit}", ((seconds + size / 2) / size).max(1))
 }

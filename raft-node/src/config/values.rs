@@ -49,12 +49,8 @@ pub(super) fn in_unit_of(kind: Kind, value: Value) -> Value {
     let (Kind::Number { min, max, unit }, Value::String(text)) = (kind, &value) else {
         return value;
     };
-    // A number in quotes would be taken for bytes, and "1,000s" for one second.
-    if !text.contains(char::is_alphabetic) || quorate_units::duration::warning(text).is_some() {
-        return value;
-    }
     let amount = |text: &str| match unit {
-        "ms" | "s" => quorate_units::duration::parse_with_unit(text).ok().map(|d| d.as_nanos()),
+        "ms" | "s" => quorate_units::duration::parse(text).ok().map(|d| d.as_nanos()),
         "MiB" => quorate_units::size::parse(text).ok().map(u128::from),
         "MiB/s" => quorate_units::size::parse(text.trim_end_matches("/s")).ok().map(u128::from),
         _ => None,

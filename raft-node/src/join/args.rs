@@ -184,7 +184,7 @@ fn zone(text: &str) -> Result<String, String> {
 }
 
 fn duration(text: &str) -> Result<Duration, String> {
-    let time = quorate_units::duration::parse_with_unit(text)
+    let time = quorate_units::duration::parse(text)
         .map_err(|_| "expected a time with a unit, for example 30m, 1h 30m or 2d")?;
     if time.as_secs() < 1 {
         return Err("the token must be valid for at least a second".to_owned());

@@ -2,8 +2,7 @@
 
 use std::{any::TypeId, fmt::Write as _, fs, path::Path, time::Duration};
 
-use clap::{Command, CommandFactory as _, Parser as _};
-use quorate_kit::startup::assumptions::warning;
+use clap::{Arg, Command, CommandFactory as _, Parser as _};
 use quorate_units::moment::Moment;
 
 use super::{Cli, INTRODUCTION, PAGE};
@@ -65,17 +64,20 @@ fn every_example_parses() {
 }
 
 #[test]
-fn every_duration_and_time_of_every_command_gets_its_warning() {
+fn every_duration_size_and_time_of_every_command_needs_its_unit() {
     walk(&Cli::command(), &mut |command| {
         for arg in command.get_arguments() {
-            let parsed = arg.get_value_parser().type_id();
-            let warning = warning(arg, "7").unwrap_or_default();
-            if parsed == TypeId::of::<Duration>() {
-                assert!(warning.contains("7 seconds"), "{command} {}", arg.get_id());
+            let parser = arg.get_value_parser();
+            let is_time = [TypeId::of::<Duration>(), TypeId::of::<Moment>()]
+                .into_iter()
+                .any(|id| parser.type_id() == id);
+            let names = arg.get_value_names().unwrap_or_default();
+            if !is_time && !names.iter().any(|name| ["TIME", "SIZE"].contains(&name.as_str())) {
+                continue;
             }
-            if parsed == TypeId::of::<Moment>() {
-                assert!(warning.contains("1970"), "{command} {}", arg.get_id());
-            }
+            let alone = Command::new("alone").arg(Arg::new("value").value_parser(parser.clone()));
+            let parsed = alone.try_get_matches_from(["alone", "7"]);
+            assert!(parsed.is_err(), "{command} {} takes a number", arg.get_id());
         }
     });
 }

@@ -8,7 +8,7 @@
 //! | `GET /metrics` | OpenMetrics text, or Prometheus's older format if `Accept` prefers it |
 //! | `GET /livez` | 200: the event loop answers |
 //! | `GET /readyz` | 200 if this replica is ready in every group: it has a leader and has caught up; else 503, with one line for each reason |
-//! | `GET /readyz?max_lag=500ms` | the same, but also 503 if this replica lags by more than that in any group. A number without a unit means milliseconds; the header `x-quorate-note` then says so |
+//! | `GET /readyz?max_lag=500ms` | the same, but also 503 if this replica lags by more than that in any group |
 //! | `GET /replica?max_lag=500ms` | 200 if this replica lags by no more than that (default 10 s) in every group, and has done so for `reads.probation_s`, and if no mirror's copy here is older; else 503, with one line for each reason |
 //! | `GET /writer` | 200 if this node is ready, and its site is the source of all its links; else 503, with one line for each reason |
 //! | `GET /writer?link=dr`, `GET /replica?link=dr` | the same, but only this link counts |
@@ -34,7 +34,7 @@ use std::{sync::Arc, time::Duration};
 use axum::{
     Router,
     extract::{Query, State},
-    http::{HeaderMap, HeaderName, StatusCode, header},
+    http::{HeaderMap, StatusCode, header},
     response::{IntoResponse, Response},
     routing::get,
 };
@@ -155,42 +155,15 @@ fn only(known: &str, Query(query): Parameters) -> Result<Option<String>, Refusal
     Ok(query.into_iter().next().map(|(_, value)| value))
 }
 
-/// A header that explains how a number without a unit was read. Health checks may compare the body.
-const NOTE: HeaderName = HeaderName::from_static("x-quorate-note");
-
-/// The requested bound: `500ms`, `2s`, or a number of milliseconds. The answer notes how a plain
-/// number was read, because elsewhere it means seconds.
-struct MaxLag {
-    bound: Option<Duration>,
-    note: Option<String>,
-}
-
-impl MaxLag {
-    fn of(query: Parameters) -> Result<Self, Refusal> {
-        const KNOWN: &str = "max_lag";
-        let Some(text) = only(KNOWN, query)? else { return Ok(Self { bound: None, note: None }) };
-        if let Ok(number) = text.parse::<u32>() {
-            let note =
-                format!("{KNOWN}={number} was read as {number}ms; write {number}ms or {number}s");
-            return Ok(Self {
-                bound: Some(Duration::from_millis(number.into())),
-                note: Some(note),
-            });
-        }
-        let bound = quorate_units::duration::parse_with_unit(&text).ok();
-        let bound = bound
-            .filter(|bound| bound.as_secs() <= u64::from(u32::MAX))
-            .ok_or_else(|| refusal(format!("{KNOWN} must be a time such as 500ms or 2s")))?;
-        Ok(Self { bound: Some(bound), note: quorate_units::duration::warning(&text) })
-    }
-
-    fn noted(self, mut answer: Response) -> Response {
-        if let Some(note) = self.note {
-            let note = note.parse().expect("digits and letters are a valid header");
-            answer.headers_mut().insert(NOTE, note);
-        }
-        answer
-    }
+/// The requested bound, such as `500ms` or `2s`.
+fn max_lag(query: Parameters) -> Result<Option<Duration>, Refusal> {
+    const KNOWN: &str = "max_lag";
+    let Some(text) = only(KNOWN, query)? else { return Ok(None) };
+    let bound = quorate_units::duration::parse(&text).ok();
+    let bound = bound
+        .filter(|bound| bound.as_secs() <= u64::from(u32::MAX))
+        .ok_or_else(|| refusal(format!("{KNOWN} must be a time such as 500ms or 2s")))?;
+    Ok(Some(bound))
 }
 
 fn verdict(good: &'static str, reasons: &[NotReady], missing: &[GroupId]) -> Response {
@@ -206,17 +179,17 @@ async fn readyz<V: Health>(
     State(app): State<App<V>>,
     query: Parameters,
 ) -> Result<Response, Refusal> {
-    let max_lag = MaxLag::of(query)?;
+    let max_lag = max_lag(query)?;
     let mut reasons = app.vitals.check_ready().await;
     let missing = app.vitals.missing_groups();
-    if let Some(bound) = max_lag.bound {
+    if let Some(bound) = max_lag {
         let mut lags = app.vitals.lags(bound).await;
         lags.retain(|lag| !missing.contains(&lag.group));
         reasons.extend(lags.iter().filter_map(|lag| {
             Some(NotReady { group: Some(lag.group), why: lag.within(bound).err()? })
         }));
     }
-    Ok(max_lag.noted(verdict("ready\n", &reasons, &missing)))
+    Ok(verdict("ready\n", &reasons, &missing))
 }
 
 /// For load balancers that distribute reads. A replica within its bound can serve them without a
@@ -232,8 +205,7 @@ async fn replica<V: Health>(
         )));
     }
     let link = only(LINK, Query(link))?;
-    let max_lag = MaxLag::of(Query(others))?;
-    let bound = max_lag.bound.unwrap_or(DEFAULT_MAX_LAG);
+    let bound = max_lag(Query(others))?.unwrap_or(DEFAULT_MAX_LAG);
     let of_node = app.vitals.not_ready().into_iter().filter(|reason| reason.group.is_none());
     let mut reasons: Vec<NotReady> = of_node.collect();
     let mut lags = app.vitals.probation(bound).await;
@@ -243,7 +215,7 @@ async fn replica<V: Health>(
         Some(NotReady { group: Some(lag.group), why: lag.proven(bound).err()? })
     }));
     reasons.extend(check_links(&*app.vitals, Check::Within(bound), link.as_deref()));
-    Ok(max_lag.noted(verdict("serve\n", &reasons, &missing)))
+    Ok(verdict("serve\n", &reasons, &missing))
 }
 
 /// For load balancers that send applications to the site that writes.

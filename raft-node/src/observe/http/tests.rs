@@ -154,7 +154,7 @@ async fn a_replica_that_lags_too_far_gets_no_readers() {
     set(&[(5, 5), (499, 700)]);
     assert_eq!(server.get("/readyz?max_lag=500ms").await, (200, "ready\n".into()));
     let why = "group 1: is on probation: it recently lagged by up to 700 ms; the limit is 500 ms\n";
-    assert_eq!(server.get("/replica?max_lag=500").await, (503, why.into()));
+    assert_eq!(server.get("/replica?max_lag=500ms").await, (503, why.into()));
     set(&[(501, 501), (5, 5)]);
     let why = "group 0: lags by up to 501 ms; the limit is 500 ms\n";
     for path in ["/readyz?max_lag=500ms", "/replica?max_lag=0.5s"] {
@@ -169,7 +169,7 @@ async fn a_replica_that_lags_too_far_gets_no_readers() {
     assert_eq!(server.get("/replica?max_lag=1s").await, (503, "shutting down\n".into()));
     let want = [ms(500), ms(500), ms(500), ms(500), DEFAULT_MAX_LAG, ms(1_000)];
     assert_eq!(*server.node.bounds.lock().unwrap(), want);
-    for wrong in ["x", "-1", "1.5", "", "ms", "99999999999"] {
+    for wrong in ["x", "-1", "500", "1.5", "", "ms", "99999999999"] {
         assert_eq!(server.get(&format!("/replica?max_lag={wrong}")).await.0, 400, "{wrong:?}");
     }
 }
@@ -212,23 +212,6 @@ async fn a_mistyped_parameter_is_refused() {
         assert_eq!(server.get(path).await, (400, why.into()), "{path}");
     }
     assert_eq!(server.get("/livez?at=12").await.0, 200, "a path without parameters ignores them");
-}
-
-#[tokio::test]
-async fn a_number_without_a_unit_is_noted() {
-    let server = Server::start().await;
-    for path in ["/replica", "/readyz"] {
-        let get = async |query: &str| {
-            let request = format!("GET {path}?{query} HTTP/1.1\r\nHost: x\r\n\r\n");
-            let (status, answer) = server.raw(&request).await;
-            assert_eq!(status, 200);
-            answer
-        };
-        let note = "x-quorate-note: max_lag=2 was read as 2ms; write 2ms or 2s\r\n";
-        assert!(get("max_lag=2").await.contains(note));
-        assert!(!get("max_lag=2s").await.contains("x-quorate-note"));
-    }
-    assert_eq!(server.node.bounds.lock().unwrap()[0], Duration::from_millis(2), "as released");
 }
 
 #[tokio::test]

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 pub use quorate_units::{
-    duration::parse as parse_duration_or_zero, size::parse as parse_bytes_or_zero,
+    duration::{parse as parse_duration_or_zero, parse_period as parse_period_or_zero},
+    size::parse as parse_bytes_or_zero,
 };
 
 /// A size, with three significant digits and a binary unit.
@@ -147,6 +148,15 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
     }
 }
 
+/// [`parse_duration`] for [how long something is kept](quorate_units::duration::parse_period).
+///
+/// # Errors
+/// A message that shows the accepted forms.
+pub fn parse_period(text: &str) -> Result<Duration, String> {
+    parse_period_or_zero(text)?;
+    parse_duration(text)
+}
+
 /// clap parser for a [size](quorate_units::size) that is not zero.
 ///
 /// # Errors
@@ -228,19 +238,12 @@ mod tests {
 
     #[test]
     fn typed_durations() {
-        for (text, ms) in [
-            ("250ms", 250),
-            ("10s", 10_000),
-            ("2m", 120_000),
-            ("3", 3_000),
-            ("0.5", 500),
-            ("1.5s", 1_500),
-        ] {
+        for (text, ms) in [("250ms", 250), ("10s", 10_000), ("2m", 120_000), ("1.5s", 1_500)] {
             assert_eq!(parse_duration(text), Ok(Duration::from_millis(ms)), "{text}");
         }
         assert_eq!(parse_duration("1m 30s"), Ok(Duration::from_secs(90)));
         assert_eq!(parse_duration("1d"), Ok(Duration::from_secs(86_400)));
-        for text in ["", "x", "-1", "-1s", "0", "1e400", "NaN"] {
+        for text in ["", "x", "-1", "-1s", "0", "3", "0.5", "1e400", "NaN"] {
             assert!(parse_duration(text).is_err(), "{text:?}");
         }
     }
@@ -256,10 +259,10 @@ mod tests {
     fn typed_sizes() {
         for (text, n) in [
             ("2TiB", 2 << 40),
-            ("1", 1),
+            ("1B", 1),
             ("64k", 65536),
             ("1MiB", 1 << 20),
-            ("8 m", 8 << 20),
+            ("8 M", 8 << 20),
             ("1g", 1 << 30),
         ] {
             assert_eq!(parse_bytes(text), Ok(n), "{text}");

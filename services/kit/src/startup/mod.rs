@@ -1,12 +1,9 @@
 //! What `quorate` and `quorate-bench` do around a command: parse it, run it, and report how it ended.
 
-pub mod assumptions;
-
 use std::{ffi::OsString, time::Duration};
 
 use clap::{Arg, Args, Command, Parser};
 
-use self::assumptions::Assumptions;
 use crate::{
     exit::{Exit, Failure, interrupt},
     options::Global,
@@ -31,7 +28,6 @@ pub struct Environment {
 /// A valid command line.
 pub struct Parsed<C> {
     pub cli: C,
-    assumptions: Assumptions,
     ignores_environment: bool,
 }
 
@@ -46,7 +42,7 @@ pub fn run<C: CommandLine>(
         let _ = C::command().print_help();
         return Exit::Usage;
     }
-    let Parsed { mut cli, assumptions, .. } = match parse(args) {
+    let Parsed { mut cli, .. } = match parse(args) {
         Ok(parsed) => parsed,
         Err(error) if error.use_stderr() && wants_json(args) => {
             let failure = usage_failure(&error, C::command().get_name());
@@ -62,11 +58,8 @@ pub fn run<C: CommandLine>(
     };
     let global = cli.global();
     let output = Output::new(global.output, global.color);
-    match assumptions.confirm(output).and_then(|()| command(cli, output)) {
-        Ok(Exit::Ok) => {
-            assumptions.report_to_programs(output);
-            Exit::Ok
-        }
+    match command(cli, output) {
+        Ok(Exit::Ok) => Exit::Ok,
         Ok(exit) => {
             // The answer says what is wrong. Programs also expect an error on stderr.
             if output.is_json() {
@@ -128,10 +121,9 @@ fn parse_with<C: CommandLine>(
     command.build();
     fix_usage(&mut command);
     let mut matches = command.try_get_matches_from_mut(args)?;
-    let assumptions = Assumptions::of(&command, &matches);
     let ignores_environment = matches.get_flag("no_env");
     let cli = C::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut command))?;
-    Ok(Parsed { cli, assumptions, ignores_environment })
+    Ok(Parsed { cli, ignores_environment })
 }
 
 /// Makes errors show the same usage as the help. Otherwise clap adds the options that were given, also those
