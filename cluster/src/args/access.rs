@@ -57,7 +57,7 @@ pub enum AccessCommand {
     quorate access add monitoring --allow observe --allow 'view:*'\n  \
     quorate access add billing --login k8s:sub=system:serviceaccount:shop:billing\n  \
     quorate access add billing --only --allow read:prices\n  \
-    quorate access add billing --bytes-per-s 10m --stored-bytes 50GiB\n\n\
+    quorate access add billing --bytes-per-s 10MiB --stored-bytes 50GiB\n\n\
     A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':', '.', '-' or '_' and \
     a '*' (orders/*), a topic with all its partitions (payments/#), or '*' alone.\n\
     Actions on logs:     view read append fence trim create delete configure replicate\n\
@@ -84,7 +84,7 @@ pub struct AddPrincipalArgs {
     /// Limit its appends per second on each node; 0 removes the limit
     #[arg(long, value_name = "N")]
     pub appends_per_s: Option<u64>,
-    /// Limit its appended bytes per second on each node, such as 10m; 0 removes the limit
+    /// Limit its appended bytes per second on each node, such as 10MiB; 0 removes the limit
     #[arg(long, value_name = "SIZE", value_parser = parse_rate)]
     pub bytes_per_s: Option<u64>,
     /// Limit the size of the logs that it and its dependants create, all together, such as 50GiB; 0 removes the limit
@@ -108,7 +108,7 @@ pub struct TokenArgs {
     /// The principal's name
     pub name: String,
     /// How long the token is valid: 12h, 90d
-    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = units::parse_duration)]
+    #[arg(long, value_name = "TIME", default_value = "90d", value_parser = units::parse_period)]
     pub valid: Duration,
     /// Write the token to this file instead of printing it. An existing file is replaced in one
     /// step, and keeps its owner and permissions, so a running program never reads an empty one
@@ -201,7 +201,9 @@ pub struct EnforceArgs {
 
 /// clap parser: a number of bytes, also 0.
 fn parse_rate(text: &str) -> Result<u64, String> {
-    units::parse_bytes_or_zero(text.strip_suffix("/s").unwrap_or(text))
+    let size = text.strip_suffix("/s").unwrap_or(text);
+    // In a rate of bytes, `m` can mean nothing but MiB.
+    units::parse_bytes_or_zero(&size.replace('m', "M"))
 }
 
 /// Actions that concern the cluster and not a log.

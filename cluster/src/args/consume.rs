@@ -79,8 +79,9 @@ pub struct ConsumeArgs {
     /// Share the records with other programs that use this cursor
     #[arg(long)]
     pub shared: bool,
-    /// Where a new cursor begins: an offset, oldest, end, or a time (10m, 08:30, yesterday)
+    /// Where a new cursor begins: an offset, oldest, end, or a time (10m, today 08:30, yesterday)
     #[arg(long = "from", visible_alias = "start", value_name = "PLACE", default_value = "oldest")]
+    #[arg(value_parser = Place::cursor_start)]
     pub start: Place,
     /// This worker's name in quorate cursor show [default: host name and process id]
     #[arg(long, value_name = "NAME")]

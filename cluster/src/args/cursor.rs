@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::{Args, Subcommand, ValueEnum};
+use quorate_client::LimitKind;
 use quorate_kit::output::{
     moment::{self, Moment},
     units,
@@ -52,13 +53,13 @@ pub enum CursorCommand {
         log: String,
         /// The cursor
         cursor: String,
-        /// Where its workers continue: an offset, oldest, end, or a time (10m, 08:30, yesterday)
+        /// Where its workers continue: an offset, oldest, end, or a time (10m, today 08:30, yesterday)
         #[arg(long, visible_alias = "from", value_name = "PLACE")]
-        #[arg(required_unless_present = "to_timestamp")]
+        #[arg(value_parser = Place::cursor_start, required_unless_present = "to_timestamp")]
         to: Option<Place>,
         /// The same as --to, except that a number is a Unix time
         #[arg(hide_short_help = true)]
-        #[arg(long, value_name = "TIME", value_parser = moment::parse, conflicts_with = "to")]
+        #[arg(long, value_name = "TIME", value_parser = moment::parse_cursor_start, conflicts_with = "to")]
         to_timestamp: Option<Moment>,
         /// If the cursor is new, create it as a shared cursor
         #[arg(long)]
@@ -68,9 +69,10 @@ pub enum CursorCommand {
     #[command(after_help = "Examples:\n  \
         quorate cursor hold orders billing --max-bytes 10GiB\n  \
         quorate cursor hold orders billing --max-age 3d\n  \
+        quorate cursor hold orders billing --unset max-bytes\n  \
         quorate cursor hold orders billing --none\n\n\
-        Records past these limits are trimmed anyway, and the cursor's workers are notified. The \
-        limits replace the cursor's earlier ones. A cursor that does not exist is created.")]
+        Records past these limits are trimmed anyway, and the cursor's workers are notified. A \
+        limit that you don't name stays as it is. A cursor that does not exist is created.")]
     Hold {
         /// The log
         log: String,
@@ -78,13 +80,16 @@ pub enum CursorCommand {
         cursor: String,
         /// Hold records while the cursor's backlog is at most this size
         #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
-        #[arg(required_unless_present_any = ["max_age", "none"])]
+        #[arg(required_unless_present_any = ["max_age", "unset", "none"])]
         max_bytes: Option<u64>,
         /// Hold records until they reach this age
-        #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
+        #[arg(long, value_name = "TIME", value_parser = units::parse_period)]
         max_age: Option<Duration>,
+        /// Remove this limit
+        #[arg(long, value_enum, value_name = "LIMIT")]
+        unset: Vec<HoldLimit>,
         /// Remove the hold
-        #[arg(long, conflicts_with_all = ["max_bytes", "max_age"])]
+        #[arg(long, conflicts_with_all = ["max_bytes", "max_age", "unset"])]
         none: bool,
         /// If the cursor is new, create it as a shared cursor
         #[arg(long)]
@@ -98,4 +103,20 @@ pub enum CursorCommand {
         /// The cursor
         cursor: String,
     },
+}
+
+/// A limit of a cursor's hold.
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub enum HoldLimit {
+    MaxBytes,
+    MaxAge,
+}
+
+impl From<HoldLimit> for LimitKind {
+    fn from(limit: HoldLimit) -> Self {
+        match limit {
+            HoldLimit::MaxBytes => Self::MaxBytes,
+            HoldLimit::MaxAge => Self::MaxAge,
+        }
+    }
 }

@@ -92,8 +92,7 @@ Examples:
 `quorate COMMAND --help` has examples for each command. To start a cluster on this machine, run \
 `quorate dev`. To measure throughput and latency, use the program `quorate-bench`.
 
-Durations and sizes have units: 500ms, 1h 30m, 7d; 64KiB, 1.5GB (all sizes are binary). A number \
-without a unit is seconds or bytes, with a warning.
+Durations and sizes need units: 500ms, 1h 30m, 7d; 64KiB, 1.5GB (all sizes are binary).
 
 Exit codes:
   0    success

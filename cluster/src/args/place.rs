@@ -19,6 +19,22 @@ impl FromStr for Place {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
+        Self::parse(text, moment::parse)
+    }
+}
+
+impl Place {
+    /// clap parser for where a read starts.
+    pub(super) fn read_start(text: &str) -> Result<Self, String> {
+        Self::parse(text, moment::parse_read_start)
+    }
+
+    /// clap parser for where a cursor starts.
+    pub(super) fn cursor_start(text: &str) -> Result<Self, String> {
+        Self::parse(text, moment::parse_cursor_start)
+    }
+
+    fn parse(text: &str, time: fn(&str) -> Result<Moment, String>) -> Result<Self, String> {
         match text.trim().to_ascii_lowercase().as_str() {
             "oldest" | "earliest" | "beginning" => Ok(Self::Oldest),
             "end" | "latest" => Ok(Self::End),
@@ -30,7 +46,7 @@ impl FromStr for Place {
                     format!("{text:?} is not an offset; write a Unix time as @1795249800")
                 })
             }
-            _ => moment::parse(text)
+            _ => time(text)
                 .map(Self::Time)
                 .map_err(|why| format!("use an offset, oldest, end, or a time. {why}")),
         }

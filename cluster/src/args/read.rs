@@ -43,10 +43,10 @@ fails, the tail continues on another node, and no record is lost or repeated.";
 pub struct Start {
     /// Start at an offset, oldest, end, or the first record of a time or later: how long ago (10m,
     /// 3d), 08:30, yesterday, 2026-11-21 08:30, 2026-11-21T08:30:00Z, or @ and a Unix time
-    #[arg(long, value_name = "PLACE")]
+    #[arg(long, value_name = "PLACE", value_parser = Place::read_start)]
     pub from: Option<Place>,
     /// The same as --from, except that a number is a Unix time
-    #[arg(long, value_name = "TIME", value_parser = moment::parse, hide_short_help = true)]
+    #[arg(long, value_name = "TIME", value_parser = moment::parse_read_start, hide_short_help = true)]
     pub from_timestamp: Option<Moment>,
     /// Start with the last N records
     #[arg(long, value_name = "N")]

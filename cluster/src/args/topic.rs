@@ -158,7 +158,7 @@ pub enum TopicCommand {
 #[derive(Debug, Args)]
 pub struct TopicSettingsArgs {
     /// Trim records older than this, for example 7d; sets retention.ms
-    #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_period)]
     max_age: Option<Duration>,
     /// Trim each partition to this size, for example 50GiB; sets retention.bytes
     #[arg(long, value_name = "SIZE", value_parser = units::parse_bytes)]
@@ -193,6 +193,9 @@ fn parse_set(text: &str) -> Result<Edit, String> {
     let (name, value) = text.split_once('=').ok_or("write NAME=VALUE, such as retention.ms=7d")?;
     let has_unit = value.contains(char::is_alphabetic);
     Ok(match name.rsplit('.').next() {
+        Some("ms") if has_unit && name.contains("retention") => {
+            set(name, units::parse_period_or_zero(value)?.as_millis())
+        }
         Some("ms") if has_unit => set(name, units::parse_duration_or_zero(value)?.as_millis()),
         Some("bytes") if has_unit => set(name, units::parse_bytes(value)?),
         _ => set(name, value),

@@ -46,8 +46,8 @@ The cursor is created where it is missing. Its workers lose their claims, and co
 offsets. If the command is interrupted, repeat it.";
 
 /// A place that means something in every partition.
-fn parse_place(text: &str) -> Result<Place, String> {
-    match text.parse()? {
+fn of_topic(place: Place) -> Result<Place, String> {
+    match place {
         Place::Offset(_) => {
             Err("each partition has its own offsets; use oldest, end, or a time such as 10m".into())
         }
@@ -62,7 +62,7 @@ pub struct TopicRecords {
     pub topic: String,
     /// Start at oldest, end, or the first record of a time or later: how long ago (10m, 3d), 08:30,
     /// yesterday, 2026-11-21T08:30:00Z, or @ and a Unix time
-    #[arg(long, value_name = "PLACE", value_parser = parse_place)]
+    #[arg(long, value_name = "PLACE", value_parser = |text: &str| of_topic(Place::read_start(text)?))]
     pub from: Option<Place>,
     /// Start with the last N records of each partition
     #[arg(long, value_name = "N", conflicts_with = "from")]
@@ -83,7 +83,7 @@ pub struct TopicReadArgs {
     #[command(flatten)]
     pub records: TopicRecords,
     /// Stop before this time
-    #[arg(long, value_name = "PLACE", value_parser = parse_place)]
+    #[arg(long, value_name = "PLACE", value_parser = |text: &str| of_topic(text.parse()?))]
     pub to: Option<Place>,
     /// At the end, wait for new records, as quorate topic tail does
     #[arg(long, conflicts_with = "to")]
@@ -152,7 +152,7 @@ pub struct TopicRewindArgs {
     pub topic: String,
     /// The cursor
     pub cursor: String,
-    /// Where its workers continue: oldest, end, or a time (10m, 08:30, yesterday)
-    #[arg(long, value_name = "PLACE", value_parser = parse_place)]
+    /// Where its workers continue: oldest, end, or a time (10m, today 08:30, yesterday)
+    #[arg(long, value_name = "PLACE", value_parser = |text: &str| of_topic(Place::cursor_start(text)?))]
     pub to: Place,
 }

@@ -1,12 +1,12 @@
 //! `quorate cursor`.
 
-use quorate_client::{Client, CursorHold, CursorInfo, CursorMode, CursorPlace};
+use quorate_client::{Client, CursorChange, CursorHold, CursorInfo, CursorMode};
 use quorate_kit::{
     exit::Failure,
     options::Global,
     output::{Align, Output, Table, units},
     sdk,
-    views::cursor::{document, find, mode, removed_limits},
+    views::cursor::{document, find, mode},
 };
 use quorate_proto::reserved::PROGRESS_CURSOR_PREFIX;
 use serde_json::json;
@@ -110,24 +110,22 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
     text
 }
 
-/// Creates or changes a cursor, and reports what that has created, skipped or removed.
+/// Creates or changes a cursor, and reports what that has created or skipped.
 async fn set(
     client: &Client,
     (log, name, shared): (&str, &str, bool),
-    to: Option<CursorPlace>,
-    hold: Option<CursorHold>,
+    change: CursorChange,
     output: Output,
 ) -> Result<(), Failure> {
+    let to = change.to;
     let old = find(client, log, name).await?;
     let mode = match shared {
         true => CursorMode::Shared,
         false => old.as_ref().map(CursorMode::of).unwrap_or_default(),
     };
-    let cursor = client.set_cursor(log, name, mode, to, hold).await?;
-    let removed = removed_limits(old.as_ref(), &cursor);
+    let cursor = client.change_cursor(log, name, &CursorChange { mode, ..change }, None).await?;
     let mut answer = document(&cursor);
     answer["created"] = old.is_none().into();
-    answer["removed_limits"] = removed.clone().into();
     output.answer_verbatim(&answer, || {
         let change = match &old {
             None => format!("created the new cursor {name} of {log}\n"),
@@ -139,10 +137,7 @@ async fn set(
                 )
             }
             Some(old) if to.is_some() => format!("moved from offset {}\n", old.offset),
-            Some(_) => {
-                let option = |field: &&str| field.trim_end_matches("_ms").replace('_', "-");
-                removed.iter().map(|field| format!("removed --{}\n", option(field))).collect()
-            }
+            Some(_) => String::new(),
         };
         change + &details(&cursor, units::now_ms())
     })
@@ -184,11 +179,16 @@ pub async fn run(command: &CursorCommand, global: &Global, output: Output) -> Re
             let to = to.clone().or_else(|| to_timestamp.clone().map(Place::Time));
             let to = to.expect("clap requires one");
             let to = Some(place::of_cursor(&client, log, &to, output).await?);
-            set(&client, (log, cursor, *shared), to, None, output).await
+            let change = CursorChange { to, ..CursorChange::default() };
+            set(&client, (log, cursor, *shared), change, output).await
         }
-        CursorCommand::Hold { log, cursor, max_bytes, max_age, shared, .. } => {
-            let hold = CursorHold { max_bytes: *max_bytes, max_age: *max_age };
-            set(&client, (log, cursor, *shared), None, Some(hold), output).await
+        CursorCommand::Hold { log, cursor, max_bytes, max_age, unset, shared, .. } => {
+            let change = CursorChange {
+                hold: Some(CursorHold { max_bytes: *max_bytes, max_age: *max_age }),
+                unset: unset.iter().map(|limit| (*limit).into()).collect(),
+                ..CursorChange::default()
+            };
+            set(&client, (log, cursor, *shared), change, output).await
         }
     }
 }

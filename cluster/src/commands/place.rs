@@ -1,7 +1,7 @@
 //! Finds the offset that `--from` or `--to` means.
 
 use quorate_client::{Client, Consistency, CursorPlace, Error, Read};
-use quorate_kit::output::{Output, moment::Moment, units};
+use quorate_kit::output::{Output, moment::Moment};
 
 use crate::args::Place;
 
@@ -41,13 +41,9 @@ pub async fn of_cursor(
     })
 }
 
-/// Shows how a time was interpreted, and whether it is in the future.
+/// Shows the zone and the day of a time that names neither.
 pub fn explain(role: &str, place: &Place, output: Output) {
-    let Place::Time(Moment { ms, interpreted_as }) = place else { return };
-    if let Some(time) = interpreted_as {
+    if let Place::Time(Moment { interpreted_as: Some(time), .. }) = place {
         output.note(&format!("{role} {time}"));
-    }
-    if *ms > units::now_ms() {
-        output.note(&format!("{} is in the future", units::timestamp(*ms)));
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use quorate_client::table::TableLimits;
+use quorate_client::{LimitKind, table::TableLimits};
 use quorate_kit::output::units;
 
 /// Show or change the limits of a table.
@@ -43,10 +43,10 @@ pub struct TableLimitsArgs {
     pub max_table_bytes: Option<u64>,
     /// Remember deleted keys for this long after their records were trimmed, for programs that scan
     /// the table by offset [default: 1d]
-    #[arg(long, value_name = "TIME", value_parser = units::parse_duration_or_zero)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_period_or_zero)]
     pub keep_deletions: Option<Duration>,
     /// Rows expire this long after their last put, unless that has its own --ttl [default: never]
-    #[arg(long, value_name = "TIME", value_parser = units::parse_duration)]
+    #[arg(long, value_name = "TIME", value_parser = units::parse_period)]
     pub default_ttl: Option<Duration>,
 }
 
@@ -55,6 +55,16 @@ pub enum TableLimit {
     MaxTableBytes,
     KeepDeletions,
     DefaultTtl,
+}
+
+impl From<TableLimit> for LimitKind {
+    fn from(limit: TableLimit) -> Self {
+        match limit {
+            TableLimit::MaxTableBytes => Self::MaxBytes,
+            TableLimit::KeepDeletions => Self::KeepDeletions,
+            TableLimit::DefaultTtl => Self::DefaultTtl,
+        }
+    }
 }
 
 impl TableLimitsArgs {

@@ -18,7 +18,7 @@ pub(super) async fn run(
     table: Option<TableLimitsArgs>,
     output: Output,
 ) -> Result<(), Failure> {
-    let policy = retention::effective(asked);
+    let policy = (asked != RetentionPolicy::default()).then_some(asked);
     let answer = match table {
         Some(limits) => create_table(client, name, options, policy, limits, output).await?,
         None => client.create_log_with_policy(name, options, policy.as_ref()).await?,

@@ -39,7 +39,7 @@ pub async fn run(command: &LogCommand, global: &Global, output: Output) -> Resul
                 read_level: (*read_level).map_or(Level::OfLog, Into::into),
                 retention: None,
             };
-            let asked = retention.over(RetentionPolicy::default());
+            let asked = retention.policy();
             create::run(&client, name, &options, asked, table.then_some(*table_limits), output)
                 .await
         }

@@ -1,14 +1,12 @@
 //! `quorate log retention`.
 
-use clap::ValueEnum as _;
-use quorate_client::{Client, Consistency, LogInfo, OnFull, Retained, Retention, RetentionPolicy};
+use quorate_client::{
+    Client, Consistency, LogInfo, OnFull, Retained, Retention, RetentionChange, RetentionPolicy,
+};
 use quorate_kit::{
     exit::Failure,
     output::{Output, units},
-    views::{
-        log::{LogView, records},
-        retention::{Limit, field, removed, without},
-    },
+    views::log::{LogView, records},
 };
 
 use crate::args::SetRetentionArgs;
@@ -46,11 +44,6 @@ pub fn of_log(log: &LogInfo) -> String {
     RetentionPolicy::of(log).map_or("keeps everything".into(), text)
 }
 
-/// `None` if the policy limits nothing.
-pub(super) fn effective(policy: RetentionPolicy) -> Option<RetentionPolicy> {
-    (without(policy, Limit::RefuseWhenFull) != RetentionPolicy::default()).then_some(policy)
-}
-
 /// Whether the policy refuses appends to a full log, although no log is ever full under it.
 pub(super) fn refuses_in_vain(policy: RetentionPolicy) -> bool {
     let Retention { on_full, max_bytes, max_records, .. } = policy.limits;
@@ -60,44 +53,9 @@ pub(super) fn refuses_in_vain(policy: RetentionPolicy) -> bool {
 pub(super) const REFUSES_IN_VAIN: &str =
     "--refuse-when-full has no effect without --max-records or --max-bytes";
 
-/// The option that sets a limit as `policy` has it.
-fn option(policy: RetentionPolicy, limit: Limit) -> String {
-    let value = match limit {
-        Limit::MaxAge => policy.limits.max_age.map(units::duration),
-        Limit::MaxBytes => policy.limits.max_bytes.map(units::bytes),
-        Limit::MaxRecords => policy.limits.max_records.map(units::grouped),
-        Limit::DeleteIdle => policy.limits.delete_idle.map(units::duration),
-        Limit::RefuseWhenFull | Limit::TrimAcknowledged => None,
-    };
-    let name = limit.to_possible_value().expect("no variant is skipped");
-    format!("--{}{}", name.get_name(), value.map_or(String::new(), |value| format!(" ({value})")))
-}
-
-/// The policy that the arguments ask for.
-fn asked(args: &SetRetentionArgs, old: RetentionPolicy) -> Result<RetentionPolicy, Failure> {
-    let given = args.retention.over(RetentionPolicy::default());
-    if let Some(both) = args.unset.iter().find(|limit| without(given, **limit) != given) {
-        return Err(Failure::usage(format!("{} is both set and unset", option(given, *both))));
-    }
-    if args.update || !args.unset.is_empty() {
-        return Ok(args.retention.over(args.unset.iter().copied().fold(old, without)));
-    }
-    if refuses_in_vain(given) && effective(given).is_none() {
-        return Err(
-            Failure::usage(REFUSES_IN_VAIN).advise("to keep the log's limits, add --update")
-        );
-    }
-    Ok(given)
-}
-
-/// How many records only holds keep after `policy` was set. A failure doesn't undo that change.
-async fn count_held(
-    client: &Client,
-    policy: &RetentionPolicy,
-    set: &Retained,
-    output: Output,
-) -> Option<u64> {
-    match client.preview_retention_and_holds(&set.log.name, policy).await {
+/// How many records only holds keep after a change. A failure doesn't undo that change.
+async fn count_held(client: &Client, set: &Retained, output: Output) -> Option<u64> {
+    match client.preview_retention_change(&set.log.name, &RetentionChange::default()).await {
         Ok(preview) => {
             let held = preview.held_records?;
             let end = preview.retained.first_kept_offset + held;
@@ -117,38 +75,34 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<(), Failure> {
     let SetRetentionArgs { name, dry_run, .. } = args;
-    let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
-    let nothing = RetentionPolicy::default();
-    if !args.none && args.unset.is_empty() && args.retention.over(nothing) == nothing {
+    let change = args.change();
+    if change == RetentionChange::default() {
+        let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
         return output.answer(&LogView::of(&log), || format!("{name}: {}\n", of_log(&log)));
     }
-    let old = RetentionPolicy::of(&log);
-    let asked = asked(args, old.unwrap_or_default())?;
-    if refuses_in_vain(asked) {
-        output.note(REFUSES_IN_VAIN);
-    }
-    let new = effective(asked);
     let (Retained { log, first_kept_offset }, held_records) = if *dry_run {
-        let preview = client.preview_retention_and_holds(name, &asked).await?;
+        let preview = client.preview_retention_change(name, &change).await?;
         (preview.retained, preview.held_records)
     } else {
-        let set = client.set_retention_policy(name, new.as_ref(), Some(log.incarnation)).await?;
-        let held_records = match &new {
-            Some(policy) => count_held(client, policy, &set, output).await,
+        let set = client.change_retention(name, &change, None).await?;
+        let held_records = match set.log.retention {
+            Some(_) => count_held(client, &set, output).await,
             None => None,
         };
         (set, held_records)
     };
     if !dry_run {
+        if RetentionPolicy::of(&log).is_some_and(refuses_in_vain) {
+            output.note(REFUSES_IN_VAIN);
+        }
         super::tables::note_retention(&log, output);
     }
-    let (go, removed) = (first_kept_offset.saturating_sub(log.start_offset), removed(old, new));
+    let go = first_kept_offset.saturating_sub(log.start_offset);
     let document = serde_json::json!({
         "log": LogView::of(&log),
         "first_kept_offset": first_kept_offset,
         "records_that_go": go,
         "held_records": held_records,
-        "removed_limits": removed.iter().copied().map(field).collect::<Vec<_>>(),
         "dry_run": dry_run,
     });
     output.answer(&document, || {
@@ -171,15 +125,6 @@ pub(super) async fn run(
                 units::grouped(held),
                 first_kept_offset + held
             );
-        }
-        if !removed.is_empty() {
-            let options = removed.iter().map(|limit| option(old.unwrap_or_default(), *limit));
-            let verb = if *dry_run { "would remove" } else { "removed" };
-            text += &format!("{verb} {}", options.collect::<Vec<_>>().join(", "));
-            if !args.none && args.unset.is_empty() {
-                text += "; --update changes only the given limits";
-            }
-            text += "\n";
         }
         text
     })

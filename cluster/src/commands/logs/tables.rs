@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Consistency, LogInfo, OnFull, RetentionPolicy, table::TableLimits};
+use quorate_client::{
+    Client, Consistency, LogInfo, OnFull, RetentionPolicy,
+    table::{TableLimits, TableLimitsChange},
+};
 use quorate_kit::{
     confirm,
     exit::Failure,
@@ -15,7 +18,7 @@ use quorate_kit::{
 };
 use quorate_proto::v1::CleanupPolicy;
 
-use crate::args::{SetTableLimitsArgs, Switch, TableLimit, TableLimitsArgs};
+use crate::args::{SetTableLimitsArgs, Switch, TableLimitsArgs};
 
 /// Whether the table has all the given limits.
 pub(super) fn has_limits(log: &LogInfo, given: TableLimitsArgs) -> bool {
@@ -162,19 +165,6 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<(), Failure> {
     let SetTableLimitsArgs { name, limits: given, unset, expiry, yes } = args;
-    let both = |option: &str| Failure::usage(format!("{option} is both set and unset"));
-    let unset_bytes = unset.contains(&TableLimit::MaxTableBytes);
-    let unset_deletions = unset.contains(&TableLimit::KeepDeletions);
-    if unset_bytes && given.max_table_bytes.is_some() {
-        return Err(both("--max-table-bytes"));
-    }
-    if unset_deletions && given.keep_deletions.is_some() {
-        return Err(both("--keep-deletions"));
-    }
-    let unset_ttl = unset.contains(&TableLimit::DefaultTtl);
-    if unset_ttl && given.default_ttl.is_some() {
-        return Err(both("--default-ttl"));
-    }
     let (mut log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
     if log.table.is_none() {
         return Err(Failure::refused(format!("the log {name} is not a table"))
@@ -191,16 +181,12 @@ pub(super) async fn run(
         _ => {}
     }
     if given.any() || !unset.is_empty() {
-        let old = limits(&log);
-        let kept = TableLimits {
-            max_bytes: old.max_bytes.filter(|_| !unset_bytes),
-            keep_deletions: old.keep_deletions.filter(|_| !unset_deletions),
+        let change = TableLimitsChange {
+            set: given.over(TableLimits::default()),
+            default_ttl: given.default_ttl,
+            unset: unset.iter().map(|limit| (*limit).into()).collect(),
         };
-        log = client.set_table_limits(name, &given.over(kept), Some(log.incarnation)).await?;
-    }
-    // This comes last, so that a command with an invalid limit deletes no row.
-    if unset_ttl || given.default_ttl.is_some() {
-        log = client.set_default_ttl(name, given.default_ttl, Some(log.incarnation)).await?;
+        log = client.change_table_limits(name, &change, Some(log.incarnation)).await?;
     }
     if matches!(expiry, Some(Switch::On)) {
         log = client.set_expiry(name, true, Some(log.incarnation)).await?;

@@ -56,15 +56,3 @@ pub async fn find(client: &Client, log: &str, cursor: &str) -> Result<Option<Cur
         found => found.map(Some),
     }
 }
-
-/// The limits that the hold of `old` has and that of `new` does not, as fields of [`document`].
-pub fn removed_limits(old: Option<&CursorInfo>, new: &CursorInfo) -> Vec<&'static str> {
-    let (old, new) =
-        (old.and_then(|old| old.hold).unwrap_or_default(), new.hold.unwrap_or_default());
-    let limits = [
-        ("max_bytes", old.max_bytes, new.max_bytes),
-        ("max_age_ms", old.max_age_ms, new.max_age_ms),
-    ];
-    let removed = limits.into_iter().filter(|(_, old, new)| old.is_some() && new.is_none());
-    removed.map(|(name, ..)| name).collect()
-}
