@@ -32,6 +32,7 @@ type CacheOptions struct {
 //   - [Eventual] is local, and so is [Bounded] if [Cache.Age] is within the bound.
 //   - A [Bookmark] is local once the cache has reached it. Use one to read your own writes.
 //   - [Linearizable], [OfLog] and [Consistency.AtLeast] go to the cluster.
+//   - So does a read of a row whose time to live has passed on this machine's clock.
 //
 // The lowest level that the cluster's operator allows applies, too. All methods may be called from several goroutines.
 type Cache struct {
@@ -43,6 +44,8 @@ type Cache struct {
 
 	mu   sync.RWMutex
 	rows map[string]Row
+	// The table's default time to live, as of the last proof. 0: none.
+	defaultTTL time.Duration
 	// The rows are the table as of header.NextOffset. False during a scan, and after the end.
 	synced bool
 	header ReadHeader
@@ -74,7 +77,7 @@ func (t *Table) Cached(ctx context.Context, options CacheOptions) (*Cache, error
 		return nil, err
 	}
 	eventual := Consistency{Level: Eventual, Bookmark: follower.Bookmark()}.atLeast(follower.reached)
-	_, lowest, refusal := t.client.describe(ctx, t.name, eventual)
+	log, lowest, refusal := t.client.describe(ctx, t.name, eventual)
 	if refusal != nil {
 		follower.Close()
 		return nil, refusal
@@ -83,7 +86,7 @@ func (t *Table) Cached(ctx context.Context, options CacheOptions) (*Cache, error
 	// Reads that go to the cluster must cover the same partition as those from memory.
 	c := &Cache{
 		table: t.Partition(0), prefix: options.Prefix, floor: readLevelFromWire(lowest.Given), stop: stop,
-		rows: map[string]Row{},
+		rows: map[string]Row{}, defaultTTL: defaultTTLOf(log),
 	}
 	c.prove(began, follower.Header())
 	var failure *Error
@@ -186,6 +189,9 @@ func (c *Cache) local(keys []string, requested Consistency) (FoundMany, bool) {
 			return FoundMany{}, false
 		}
 		if row, ok := c.rows[key]; ok {
+			if row.mayHaveExpired(c.defaultTTL) {
+				return FoundMany{}, false
+			}
 			found.Rows = append(found.Rows, row.clone())
 		}
 	}
@@ -248,8 +254,11 @@ func (c *Cache) renewProofs(ctx context.Context, table *Table, options CacheOpti
 	for table.client.sleep(ctx, options.ProofInterval) {
 		began := time.Now()
 		// Without an answer the age grows, so reads go to the cluster, and their callers get the error.
-		_, header, err := table.client.describe(ctx, table.name, options.Consistency)
+		log, header, err := table.client.describe(ctx, table.name, options.Consistency)
 		if err == nil && header.Incarnation == table.incarnation {
+			c.mu.Lock()
+			c.defaultTTL = defaultTTLOf(log)
+			c.mu.Unlock()
 			c.prove(began, headerFromWire(header))
 		}
 	}

@@ -4,12 +4,14 @@ import (
 	"context"
 	"math"
 	"time"
+
+	pb "quorate/internal/quoratev1"
 )
 
 // NeverExpire is the time to live of a row that stays although its table has a [TableLimits.DefaultTTL].
 const NeverExpire = time.Duration(math.MaxInt64)
 
-// PutWithTTL returns a record that sets the row of a key until it expires. The cluster then appends a deletion.
+// PutWithTTL returns a record that sets the row of a key until it expires. The row then reads as absent.
 func PutWithTTL(key string, value []byte, ttl time.Duration) Record {
 	return Record{Key: []byte(key), Value: value, TTL: &ttl}
 }
@@ -41,4 +43,17 @@ func (l TableLimits) checkTTL() error {
 		return newError(ErrInvalid, "a time to live must be positive, not %v", l.DefaultTTL)
 	}
 	return nil
+}
+
+func defaultTTLOf(log *pb.LogInfo) time.Duration {
+	return milliseconds(log.GetTable().GetLimits().GetDefaultTtlMs())
+}
+
+// This machine's clock decides only whether a cache answers. Whether the row has expired is up to the cluster.
+func (r Row) mayHaveExpired(defaultTTL time.Duration) bool {
+	ttl := defaultTTL
+	if r.TTL != nil {
+		ttl = *r.TTL
+	}
+	return ttl > 0 && ttl != NeverExpire && time.Since(r.Time) >= ttl
 }

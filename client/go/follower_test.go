@@ -126,6 +126,29 @@ func checkCache(t tableTest) {
 	t.refused(cache.Err(), quorate.ErrLogNotFound)
 }
 
+func checkCacheExpiry(t tableTest) {
+	var network network
+	cache, err := t.through(&network).Cached(t.ctx, quorate.CacheOptions{})
+	check(t, err)
+	defer cache.Close()
+	_, err = t.table.PutWithTTL(t.ctx, "a1", []byte("v"), 2*time.Second)
+	check(t, err)
+	appended := t.write("a2=kept")
+	t.until(func() bool {
+		found, err := cache.Get(t.ctx, "a2", quorate.Consistency{Level: quorate.Eventual, Bookmark: appended.Bookmark()})
+		return err == nil && found.Local
+	})
+	// The deletion doesn't reach the cache.
+	network.cut(true)
+	t.until(func() bool {
+		ctx, cancel := context.WithTimeout(t.ctx, 50*time.Millisecond)
+		defer cancel()
+		found, _ := cache.Get(ctx, "a1", eventual)
+		return found.Row == nil
+	})
+	t.expectLocal(cache, eventual, "a2=kept@1")
+}
+
 func checkCacheOutage(t tableTest) {
 	var network network
 	t.write("a1=old")

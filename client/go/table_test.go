@@ -37,6 +37,7 @@ func TestRealNodesKeepTables(t *testing.T) {
 		"rows": checkRows, "conditions": checkKeyConditions, "atomic": checkAtomicWrites, "limits": checkTableLimits,
 		"sessions": checkTableSessions, "lost-answer": checkLostAnswer, "scans": checkScans, "ordinary": checkOrdinaryLogs,
 		"follower": checkFollower, "reconnection": checkFollowerReconnects, "cache": checkCache, "outage": checkCacheOutage,
+		"cached-expiry": checkCacheExpiry,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)

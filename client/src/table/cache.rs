@@ -50,6 +50,9 @@ const MAX_POSITIONS: usize = 4096;
 /// | a bookmark | once the cache has reached it |
 /// | a position, also of a session | once the cluster has answered a read with it, and the cache has caught up with that answer |
 ///
+/// A row whose time to live has passed on this machine's clock is never answered from memory,
+/// because its deletion can come much later.
+///
 /// The lowest level that the cluster's operator allows applies, too. Changes appear about ten times
 /// a second. A session never goes back from an answer of the cluster. So after one, it may keep
 /// asking the cluster for as long as it reads, and the table changes, more often than that.
@@ -307,7 +310,10 @@ impl Cache {
         }
         let state = self.state.read();
         let header = state.meets(required)?;
-        let rows = keys.iter().filter_map(|key| state.rows.get(key).cloned()).collect();
+        let rows: Vec<Row> = keys.iter().filter_map(|key| state.rows.get(key).cloned()).collect();
+        if rows.iter().any(|row| may_have_expired(row, header.default_ttl_ms)) {
+            return None;
+        }
         Some(FoundMany { rows, header, local: true, unanswered: Vec::new(), newest_deletion: None })
     }
 
@@ -335,6 +341,12 @@ impl Cache {
     pub fn failure(&self) -> Option<Error> {
         self.state.read().failure.clone()
     }
+}
+
+/// This machine's clock decides only who answers. Whether the row has expired is up to the cluster.
+fn may_have_expired(row: &Row, default_ttl_ms: Option<u64>) -> bool {
+    let ttl_ms = row.ttl_ms.or(default_ttl_ms).filter(|ms| *ms > 0);
+    ttl_ms.is_some_and(|ms| row.timestamp_ms.saturating_add(ms) <= runtime::Moment::now().unix_ms())
 }
 
 impl fmt::Debug for Cache {

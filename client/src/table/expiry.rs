@@ -23,8 +23,8 @@ pub(super) fn ttl_ms(ttl: Duration) -> Result<u64> {
 }
 
 impl Table {
-    /// Sets the value of a key that expires after `ttl`, unless it is written again. The cluster
-    /// then deletes the row, usually within a second; until then, reads and conditions see it.
+    /// Sets the value of a key that expires after `ttl`, unless it is written again. The row
+    /// is then absent for reads and conditions, and the cluster later appends its deletion.
     ///
     /// # Errors
     /// The same as [`Write::commit`](super::Write::commit). It is refused if `ttl` is zero.
@@ -54,7 +54,7 @@ impl Client {
     }
 
     /// Sets or removes a table's default time to live. It applies to existing rows too: those that
-    /// are older, and have no time to live of their own, are deleted at once.
+    /// are older, and have no time to live of their own, expire at once.
     ///
     /// # Errors
     /// The same as [`Self::change_table_limits`].
@@ -69,8 +69,8 @@ impl Client {
         self.change_table_limits(name, &change, incarnation).await
     }
 
-    /// Turns the expiry of a table's rows on or off. A restore leaves it off. Rows go on aging meanwhile,
-    /// so turning it on deletes those whose time has passed.
+    /// Turns the deletion of a table's expired rows on or off. A restore leaves it off. Such rows read
+    /// as absent either way.
     ///
     /// # Errors
     /// The same as [`Self::describe_log`] and [`Self::set_table_limits`].

@@ -97,7 +97,8 @@ impl Scan {
     }
 
     /// Reads the rows from this offset on, sorted by offset, with the deletions that the table
-    /// remembers. Can't be combined with a prefix or a range of keys.
+    /// remembers and the expired rows that it still stores. Can't be combined with a prefix or a
+    /// range of keys.
     pub fn from_offset(mut self, offset: u64) -> Self {
         self.request.from_offset = Some(offset);
         self

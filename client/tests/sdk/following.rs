@@ -239,3 +239,27 @@ async fn a_cache_obeys_the_lowest_level_of_the_cluster_and_stops_when_it_is_drop
     settle().await;
     assert!(tail.is_closed());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_cache_asks_the_cluster_about_a_row_that_may_have_expired() {
+    // The row is dated 1970.
+    for (own_ttl_ms, default_ttl_ms, expected) in [
+        (None, None, Some(6)),
+        (None, Some(1), None),
+        (Some(1), None, None),
+        (Some(0), Some(1), Some(6)),
+        (Some(u64::MAX), Some(1), Some(6)),
+    ] {
+        let (script, table) = Script::start();
+        script.scan(5, &[], None);
+        let tail = script.tail_from(5, header(5));
+        let cache = table.cached().await.unwrap();
+        let mut written = row("a", 6, false);
+        written.record.as_mut().unwrap().ttl_ms = own_ttl_ms;
+        let after = header(7).map(|header| wire::ReadHeader { default_ttl_ms, ..header });
+        send(&tail, after, vec![written], 7);
+        settle().await;
+        let found = local(&cache, &Consistency::eventual()).await;
+        assert_eq!(found, expected, "{own_ttl_ms:?} {default_ttl_ms:?}");
+    }
+}

@@ -78,6 +78,8 @@ export class Cache {
   readonly #defaultBound: Bound | undefined;
   /** The cluster's operator allows no looser bound. */
   #allowedBound: Bound = "any";
+  /** The table's, as of the last refresh. */
+  #defaultTtlMs: number | undefined;
   /** Its reason is what later calls throw. */
   readonly #closed = new AbortController();
   /** The cache has stopped following. */
@@ -104,14 +106,16 @@ export class Cache {
     const ended = cache.#ended.signal;
     const end = (reason: unknown): void => { cache.#end(reason); };
     signal?.addEventListener("abort", () => { cache.#close(signal.reason); }, { signal: cache.#closed.signal });
-    await new Promise<void>((synced, failed) => {
+    await new Promise<void>((loaded, failed) => {
       ended.addEventListener("abort", () => { failed(ended.reason as Error); });
-      cache.#follow(steps(transport, table, { prefix, signal: ended }, refreshMs), synced).catch(end);
+      const scanned = new Promise<void>((synced) => {
+        cache.#follow(steps(transport, table, { prefix, signal: ended }, refreshMs), synced).catch(end);
+      });
+      scanned.then(() => cache.#refresh(refreshMs, loaded)).catch(end);
     }).catch((error: unknown) => {
       cache.#close(error);
       throw error;
     });
-    cache.#refresh(refreshMs).catch(end);
     return cache;
   }
 
@@ -135,7 +139,7 @@ export class Cache {
 
   /**
    * Returns the row of a key. It answers locally if `maxStalenessMs` (of the call, or else of the cache), `bookmark` or
-   * both are given and provably met. Otherwise it asks the gateway.
+   * both are given and provably met. Otherwise it asks the gateway, as it does for a row that may have expired.
    */
   async get(key: Content, options: GetOptions = {}): Promise<Cached> {
     const { rows, ...state } = await this.getMany([key], options);
@@ -152,9 +156,9 @@ export class Cache {
     const options = maxStalenessMs === undefined ? given : { ...given, maxStalenessMs };
     const encoded = keys.map(encodeKey);
     const { ageMs } = this;
-    if (this.#holds(encoded) && this.#meets(options, ageMs)) {
+    const rows = encoded.flatMap((key) => this.#rows.get(key) ?? []);
+    if (this.#holds(encoded) && this.#meets(options, ageMs) && !rows.some((row) => this.#mayHaveExpired(row))) {
       const bookmark = bookmarkAt(this.#reached.incarnation, this.#reached.nextOffset);
-      const rows = encoded.flatMap((key) => this.#rows.get(key) ?? []);
       return { rows, local: true, bookmark, ...(ageMs === undefined ? {} : { ageMs }) };
     }
     const found = await this.#proving(() => lookUp(this.#transport, { table: this.#table, partition: 0 }, keys, options));
@@ -176,6 +180,12 @@ export class Cache {
   #holds(encodedKeys: string[]): boolean {
     const isHeld = (key: string): boolean => key.startsWith(this.#prefix) && key.length <= MAX_ENCODED_KEY_LENGTH;
     return !this.#scanning && !this.#ended.signal.aborted && encodedKeys.length <= MAX_KEYS && encodedKeys.every(isHeld);
+  }
+
+  /** This machine's clock decides only who answers. Whether the row has expired is up to the cluster. */
+  #mayHaveExpired(row: Row): boolean {
+    const ttlMs = row.ttlMs ?? this.#defaultTtlMs;
+    return typeof ttlMs === "number" && row.timestampMs + ttlMs <= Date.now();
   }
 
   #end(reason: unknown): void {
@@ -232,16 +242,18 @@ export class Cache {
     }
   }
 
-  async #refresh(everyMs: number): Promise<never> {
+  async #refresh(everyMs: number, described: () => void): Promise<never> {
     const { signal } = this.#ended;
     const request = { method: "GET", path: `${logPath(this.#table)}?max_staleness=any`, repeatable: true, signal } as const;
     const describe = async (response: Response): Promise<LogState> => {
-      await response.arrayBuffer();
+      const log = (await response.json()) as { table?: { default_ttl_ms?: number | null } | null };
+      this.#defaultTtlMs = log.table?.default_ttl_ms ?? undefined;
       return logState(response.headers);
     };
     for (;;) {
       try {
         await this.#proving(() => call(this.#transport, request, describe));
+        described();
       } catch (error) {
         // The age grows meanwhile. A replica that lags may not know the table; if it is deleted, the stream ends.
         if (!(error instanceof QuorateError && (error.problem.retryable || error.kind === "LOG_NOT_FOUND"))) {

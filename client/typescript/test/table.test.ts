@@ -17,6 +17,7 @@ const synced = (end: number): string => `event: synced\nid: ${end}@7\ndata: {"ne
 /** A gateway whose events the test writes. Its other answers have no rows, and show the table as `state` says. */
 class Scripted {
   state: { incarnation: string; endOffset: number; ageMs?: number } = { incarnation: "7", endOffset: 1 };
+  defaultTtlMs: number | null = null;
   /** Runs while an answer is on its way. */
   meanwhile = (): void => undefined;
   /** The Last-Event-ID of each connection. */
@@ -51,7 +52,7 @@ class Scripted {
       this.meanwhile();
     }
     const state = { "Quorate-Incarnation": incarnation, "Quorate-End-Offset": String(endOffset), ...age };
-    return Response.json({ rows: [] }, { headers: state });
+    return Response.json({ rows: [], table: { default_ttl_ms: this.defaultTtlMs } }, { headers: state });
   }
 }
 
@@ -104,6 +105,18 @@ it("answers from a cache only what it can check", async (t) => {
   assert.equal((await cache.get("b", { maxStalenessMs: "any" })).local, false);
   cache.close();
   await rejects(cache.get("a", { maxStalenessMs: "any" }), "INVALID");
+});
+
+it("asks the gateway about a row that may have expired", async (t) => {
+  // The rows are dated 1970.
+  for (const [own, defaultTtlMs, local] of [[undefined, 1, false], [1, null, false], [0, 1, true]] as const) {
+    const row = `data: ${JSON.stringify({ key: "a", offset: 0, timestamp_ms: 1, value: "v", ttl_ms: own })}\n\n`;
+    const gateway = new Scripted([reset(1) + row + synced(1)]);
+    gateway.defaultTtlMs = defaultTtlMs;
+    const cache = await gateway.table.cached();
+    t.after(() => { cache.close(); });
+    assert.equal(await isLocal(cache, { maxStalenessMs: "any" }), local, JSON.stringify([own, defaultTtlMs]));
+  }
 });
 
 it("counts an age only once the stream has reached the end that it was proven for", async (t) => {

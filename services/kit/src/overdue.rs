@@ -1,7 +1,6 @@
-//! Counts the rows that are past their time to live by their dates.
+//! Counts the rows that have expired, and are still stored.
 //!
-//! A site that has been down keeps such rows, because an outage doesn't count as age. A restored table knows
-//! only the dates, and deletes them as soon as its expiry is turned on.
+//! A restored table deletes them as soon as its expiry is turned on.
 
 use quorate_client::{Client, Consistency, LogInfo, Result};
 
@@ -20,12 +19,13 @@ pub async fn rows(client: &Client, log: &LogInfo, now_ms: u64) -> Result<u64> {
     // A mirror without its source can prove no age, and any other log can be read at its latest state.
     let consistency =
         if log.mirror.is_empty() { Consistency::linearizable() } else { Consistency::eventual() };
-    let mut scan =
-        client.table(&log.name).scan().keys_only().consistency(consistency).open().await?;
+    // A scan by key would leave them out.
+    let scan = client.table(&log.name).scan().from_offset(0).keys_only();
+    let mut scan = scan.consistency(consistency).open().await?;
     let mut overdue = 0;
     while let Some(rows) = scan.next_rows().await? {
-        overdue +=
-            rows.iter().filter(|row| is_overdue(row.timestamp_ms, row.ttl_ms)).count() as u64;
+        let stored = rows.iter().filter(|row| !row.deleted);
+        overdue += stored.filter(|row| is_overdue(row.timestamp_ms, row.ttl_ms)).count() as u64;
     }
     Ok(overdue)
 }
