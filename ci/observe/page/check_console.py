@@ -120,7 +120,7 @@ def rows_show_when_they_expire(browser: Browser, cluster: Cluster, pictures: Pat
         tab.check_layout(pictures, "expiry")
         cluster.quorate("log", "table-limits", "sessions", "--expiry", "off")
         tab.enter("key", "b")
-        tab.has(".deadline", ["paused"])
+        tab.has(".deadline", ["in 4 days"])
         tab.has("dt", ["Place", "Appended", "Expires", "Key", "Value"])
 
 

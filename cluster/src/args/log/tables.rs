@@ -26,7 +26,7 @@ pub struct SetTableLimitsArgs {
     /// Return this limit to its default; can be repeated
     #[arg(long, value_enum, value_name = "LIMIT")]
     pub unset: Vec<TableLimit>,
-    /// Whether rows are deleted when their time to live has passed; a restore leaves this off
+    /// Whether expired rows are deleted; they read as absent either way. A restore leaves this off
     #[arg(long, value_enum, value_name = "STATE")]
     pub expiry: Option<super::Switch>,
     /// Don't ask before existing rows expire; a script needs it to shorten their --default-ttl

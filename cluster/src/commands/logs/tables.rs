@@ -76,7 +76,7 @@ fn is_expiry_off(log: &LogInfo) -> bool {
     log.table.is_some_and(|table| table.expiry_off)
 }
 
-/// Says how many rows expire at once if expiry is turned on, and on a terminal asks first.
+/// Says how many rows are deleted at once if expiry is turned on, and on a terminal asks first.
 async fn confirm_expiry(
     client: &Client,
     log: &LogInfo,
@@ -99,7 +99,7 @@ async fn confirm_expiry(
         return Ok(());
     }
     output.note(&format!(
-        "rows that are past their time to live expire at once (at most {})",
+        "rows that have expired are deleted at once (at most {})",
         units::grouped(rows)
     ));
     if !yes && io::stdin().is_terminal() {
@@ -129,7 +129,11 @@ pub(super) fn limits_text(log: &LogInfo) -> String {
             .schedule_target()
             .map(|log| format!("; due rows are appended to {log}"))
             .unwrap_or_default()
-        + if is_expiry_off(log) { "; expiry is off, so no row expires" } else { "" }
+        + match (is_expiry_off(log), log.schedule_target()) {
+            (false, _) => "",
+            (true, None) => "; expiry is off, so expired rows are not deleted",
+            (true, Some(_)) => "; expiry is off, so the delivery is paused",
+        }
 }
 
 /// For people: `1,200 keys`. `None` unless the log is a table.

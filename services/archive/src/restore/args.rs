@@ -70,7 +70,8 @@ pub struct RestoreArgs {
     /// Begin to write without first reading the records to check them, as restores above 256 MiB do
     #[arg(long, requires = "from", conflicts_with = "skip_damaged")]
     pub(super) no_precheck: bool,
-    /// Turn retention and the expiry of rows on at once; they may delete restored data within seconds
+    /// Turn retention and the deletion of expired rows on at once; they may delete restored data
+    /// within seconds
     #[arg(long)]
     pub(super) resume_retention: bool,
     /// Add the principals and tokens of the archive's newest round, except administrators, runners,

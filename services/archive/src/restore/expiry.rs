@@ -1,4 +1,4 @@
-//! Keeps restored rows from expiring before the operator has asked for that.
+//! Keeps expired rows from being deleted before the operator has asked for that. They read as absent meanwhile.
 
 use quorate_client::{Client, Consistency, ErrorKind};
 use quorate_kit::{

@@ -77,7 +77,9 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
         let tables = counted(expiring, "table");
         let expiry = match plan.resume_retention {
             true => format!("resumes for {tables}, and may delete restored rows at once"),
-            false => format!("stays off for {tables}; --resume-retention turns it on"),
+            false => format!(
+                "expired rows of {tables} read as absent, and stay stored; --resume-retention deletes them"
+            ),
         };
         facts.push(("expiry", expiry));
     }
@@ -294,7 +296,7 @@ impl Done {
         }
         if self.overdue_rows > 0 {
             text += &format!(
-                "Rows that are past their time to live, and can be deleted once expiry is on: {}.\n",
+                "Rows that have expired, and are deleted once expiry is on: {}.\n",
                 units::grouped(self.overdue_rows)
             );
         }

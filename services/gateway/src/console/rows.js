@@ -35,13 +35,13 @@ function deadlineOf(row, table) {
 /** Adds to a row what its log knows about it. */
 function completed(row, log) {
   const times = { [log.table.schedule ? 'due_ms' : 'expires_ms']: deadlineOf(row, log.table) };
-  return { ...row, ...times, log: log.name, compacted: row.offset < log.start_offset, is_kept: log.table.expiry_off };
+  return { ...row, ...times, log: log.name, compacted: row.offset < log.start_offset, is_paused: log.table.schedule && log.table.expiry_off };
 }
 
 function expiryView(row) {
   const ms = row.due_ms ?? row.expires_ms;
   if (ms == null) return h('span', { class: 'soft' }, 'never');
-  return row.is_kept ? h('span', { class: 'warning' }, 'paused') : deadline(ms);
+  return row.is_paused ? h('span', { class: 'warning' }, 'paused') : deadline(ms);
 }
 
 /** The rows are at `path`, and this view at `address`. `logs` are by partition, and `unit` is what they form. */
@@ -66,8 +66,8 @@ async function showRows({ path, address, logs, unit }, content, signal, query) {
   const next = key == null && answer.next_page;
   const link = (label, parameters) => h('a', { class: 'button', 'data-focus': label, href: withQuery(address, parameters) }, label);
   fill(content,
-    expires && rows.some(row => row.is_kept) &&
-      notice('Expiry is off, as it is after a restore. ', command('quorate log table-limits --help'), ' explains how to turn it on.'),
+    rows.some(row => row.is_paused) &&
+      notice('The delivery is paused, because expiry is off. ', command('quorate log table-limits --help'), ' explains how to turn it on.'),
     rows.length ? list.element : empty(key == null ? noneListed : `This key has no row${elsewhere}.`),
     (page || next) && h('nav', { class: 'row', 'aria-label': 'Pages' }, page && link('First', { prefix }), next && link('Next', { prefix, page: next })));
 }
