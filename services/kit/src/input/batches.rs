@@ -14,11 +14,10 @@ use bytes::Bytes;
 use quorate_client::{Batch, BatchBuilder, MAX_BATCH_RECORDS};
 
 use super::{
-    compressed,
-    encoding::{self, Encoding},
-    notices::Notices,
+    ambiguous::{Ambiguous, Reading},
+    encoding::without_carriage_return,
     record::Form,
-    split::{Framing, SplitError, Splitter},
+    split::{SplitError, Splitter},
 };
 
 /// Added to the size of each record, so that very short records fill a batch too.
@@ -53,8 +52,6 @@ pub struct InputBatch {
     pub crc32c: u32,
     /// The encoded records.
     pub batch: Batch,
-    /// What the user should know about its records.
-    pub notices: Vec<String>,
 }
 
 /// Why there is no next batch.
@@ -63,9 +60,14 @@ pub enum InputError {
     /// The input can't be read or divided into records.
     #[error(transparent)]
     Split(#[from] SplitError),
-    /// It seems to be UTF-16, but does not begin with a byte order mark.
-    #[error("this seems to be UTF-16 without a byte order mark")]
-    Encoding(Encoding),
+    /// A line may mean something else than its record.
+    #[error("line {line}: {why}")]
+    Ambiguous {
+        /// Its number, from 1.
+        line: u64,
+        /// What makes it ambiguous.
+        why: Ambiguous,
+    },
     /// A piece of the input is not a record, or is over a limit.
     #[error("{location}: {why}")]
     Record {
@@ -101,9 +103,18 @@ impl InputError {
     /// What the user can do without changing the input.
     #[must_use]
     pub fn advice(&self) -> Option<String> {
-        let Self::Encoding(encoding) = self else { return None };
-        let name = encoding.name();
-        Some(format!("use --encoding {name}, or --encoding raw to append the bytes unchanged"))
+        match self {
+            Self::Ambiguous { why, .. } => Some(why.advice()),
+            Self::Split(SplitError::Encoding(error)) => {
+                Some(error.get_ref()?.downcast_ref::<Ambiguous>()?.advice())
+            }
+            Self::Split(SplitError::Json(error)) if error.is_other_format => Some(
+                "for CSV, use --format csv; for text, use --format lines, with --key-separator if it \
+                 has keys"
+                    .to_owned(),
+            ),
+            _ => None,
+        }
     }
 }
 
@@ -116,15 +127,11 @@ pub struct Batches<'a> {
     splitter: Splitter<Reader<'a>>,
     form: Form,
     rule: BatchRule,
-    /// Whether to check first that this is not UTF-16 without a byte order mark.
-    check_encoding: bool,
+    reading: Reading,
     /// See [`Batches::end_late`].
     late: bool,
     /// Added to each record.
     headers: Vec<(String, Bytes)>,
-    /// See [`Batches::for_table`].
-    needs_keys: bool,
-    notices: Notices,
     builder: BatchBuilder,
     sequence: u64,
     records: u64,
@@ -135,18 +142,19 @@ pub struct Batches<'a> {
 }
 
 impl<'a> Batches<'a> {
-    /// Starts where `splitter` is.
-    pub fn new(splitter: Splitter<Reader<'a>>, form: Form, rule: BatchRule) -> Self {
+    /// Starts where `splitter` is. If lines have a key separator, blank ones are skipped.
+    pub fn new(mut splitter: Splitter<Reader<'a>>, form: Form, rule: BatchRule) -> Self {
         assert!(rule.max_bytes > 0 && rule.max_records > 0, "a batch holds at least one record");
+        if form.separator().is_some() {
+            splitter.skip_blank_lines();
+        }
         Self {
             splitter,
             form,
             rule,
-            check_encoding: false,
+            reading: Reading::Exact,
             late: false,
             headers: Vec::new(),
-            needs_keys: false,
-            notices: Notices::default(),
             builder: BatchBuilder::default(),
             sequence: 0,
             records: 0,
@@ -156,32 +164,16 @@ impl<'a> Batches<'a> {
         }
     }
 
-    /// Refuses lines that seem to be UTF-16 without a byte order mark, unless an encoding is given.
+    /// Reads the pieces like this, instead of exactly.
     #[must_use]
-    pub fn checking_encoding(mut self, encoding: Encoding) -> Self {
-        let lines = self.splitter.framing() == Framing::Lines;
-        self.check_encoding = lines && encoding == Encoding::Auto;
-        self
-    }
-
-    /// Adds these notices to the batches.
-    #[must_use]
-    pub fn with_notices(self, notices: Notices) -> Self {
-        Self { notices, ..self }
+    pub fn with_reading(self, reading: Reading) -> Self {
+        Self { reading, ..self }
     }
 
     /// Adds these headers to each record, after its own.
     #[must_use]
     pub fn with_headers(self, headers: Vec<(String, Bytes)>) -> Self {
         Self { headers, ..self }
-    }
-
-    /// For lines with a key separator that go into a table, which would refuse a whole batch for one
-    /// record without a key. Skips blank lines, and names any other line without a key.
-    #[must_use]
-    pub fn for_table(mut self) -> Self {
-        self.splitter.skip_blank_lines();
-        Self { needs_keys: true, ..self }
     }
 
     /// How many records were returned so far.
@@ -267,7 +259,6 @@ impl<'a> Batches<'a> {
             input_end: self.splitter.consumed_bytes(),
             crc32c: self.crc32c,
             batch,
-            notices: self.notices.take(),
         }))
     }
 
@@ -287,9 +278,6 @@ impl<'a> Batches<'a> {
             // Before looking at the next record, which may have to be waited for.
             if records >= self.rule.max_records && !late {
                 return Ok(());
-            }
-            if std::mem::take(&mut self.check_encoding) {
-                self.refuse_unmarked_utf16()?;
             }
             let Some(piece) = self.splitter.peek()? else { return Ok(()) };
             counted += piece.len() + header_bytes + RECORD_OVERHEAD_BYTES;
@@ -317,12 +305,19 @@ impl<'a> Batches<'a> {
         };
         let invalid = |why| InputError::Record { location: place(), why };
         let piece = self.splitter.peek()?.expect("it was just peeked at");
+        let piece = match self.reading {
+            Reading::Exact => piece,
+            Reading::Lines | Reading::PresumedLines => without_carriage_return(piece),
+        };
         let mut record = self.form.record(piece, location).map_err(invalid)?;
-        if self.needs_keys && record.record.key.is_none() {
-            return Err(invalid("it lacks the separator, but a table needs a key".to_owned()));
+        let ambiguous = |why| InputError::Ambiguous { line: location.line, why };
+        if self.records == 0 {
+            self.reading.check_first(&record.record).map_err(ambiguous)?;
+        }
+        if let Some(separator) = self.form.separator() {
+            self.reading.check_keyed(&record.record, separator).map_err(ambiguous)?;
         }
         record.record.headers.extend_from_slice(&self.headers);
-        self.notices.check(location.line, piece, &record);
         let keyed = record.record.key.is_some();
         if let Err(refusal) = record.push_to(&mut self.builder) {
             return match refusal.limit() {
@@ -337,24 +332,6 @@ impl<'a> Batches<'a> {
         self.keyed += u64::from(keyed);
         self.splitter.advance();
         Ok(true)
-    }
-
-    fn refuse_unmarked_utf16(&mut self) -> Result<(), InputError> {
-        // Waits for one more byte only if the line looks like UTF-16 so far.
-        let suspect = |line: Option<&[u8]>, next| {
-            encoding::unmarked_utf16(
-                line.filter(|line| compressed::format_of(line).is_none())?,
-                next,
-            )
-        };
-        if suspect(self.splitter.peek()?, Some(0)).is_none() {
-            return Ok(());
-        }
-        let following = self.splitter.following()?;
-        match suspect(self.splitter.peek()?, following) {
-            Some(encoding) => Err(InputError::Encoding(encoding)),
-            None => Ok(()),
-        }
     }
 }
 

@@ -3,7 +3,7 @@ use prost::Message;
 use quorate_proto::v1::RecordBatch;
 
 use super::*;
-use crate::input::split::tests::Pieces;
+use crate::input::split::{Framing, tests::Pieces};
 
 fn rule(max_bytes: usize, max_records: u32) -> BatchRule {
     BatchRule { max_bytes, max_records, eager: false }
@@ -94,25 +94,39 @@ fn the_largest_record_is_alone_in_its_batch_even_if_batches_end_late() {
 }
 
 #[test]
-fn records_with_keys_are_counted() {
+fn a_line_without_the_separator_ends_the_input_and_a_blank_one_is_skipped() {
     let form = Form::new(Framing::Lines, Some(b"="), None);
-    let splitter = split(&b"a=1\nb\nc=\n=d\n"[..], Framing::Lines);
-    let keyed: Vec<u64> =
-        all(Batches::new(splitter, form, rule(1000, 2))).iter().map(|b| b.keyed).collect();
-    assert_eq!(keyed, [1, 3]);
+    let splitter = split(&b"a=1\n \r\nc=\n=d\ne\nf=2\n"[..], Framing::Lines);
+    let mut source = Batches::new(splitter, form, rule(1000, 8));
+    let batch = source.next_batch().unwrap().unwrap();
+    assert_eq!((batch.records, batch.keyed), (3, 3));
+    let error = source.next_batch().unwrap_err();
+    assert_eq!(error.to_string(), "line 5: it lacks the key separator \"=\"");
 }
 
 #[test]
-fn utf16_without_a_mark_is_refused() {
-    let utf16: Vec<u8> = "h\r\na\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
-    let read = |encoding, input: &[u8]| {
-        let mut source = lines(Pieces(input, vec![1], 0), &rule(64, 8)).checking_encoding(encoding);
-        source.next_batch().map_err(|e| e.advice().unwrap_or_default())
+fn windows_line_ends_stay_only_in_exact_pieces() {
+    let read = |reading| {
+        values(&all(lines(&b"a\r\n\r\nb\rc\r\r\nd\r"[..], &rule(64, 8)).with_reading(reading)))
     };
-    let refused = read(Encoding::Auto, &utf16).unwrap_err();
-    assert!(refused.contains("--encoding utf-16le"), "{refused}");
-    assert!(read(Encoding::Raw, &utf16).is_ok());
-    assert!(read(Encoding::Auto, b"a\0\nb\n").is_ok(), "one zero byte proves nothing");
+    assert_eq!(read(Reading::PresumedLines), [&b"a"[..], b"", b"b\rc\r", b"d"]);
+    assert_eq!(read(Reading::Exact), [&b"a\r"[..], b"\r", b"b\rc\r\r", b"d\r"]);
+}
+
+#[test]
+fn the_advice_fits_the_cause() {
+    let table: [(&[u8], Framing, Option<&[u8]>, &str); 4] = [
+        (b"h\0\r\0\n\0", Framing::Lines, None, "--encoding utf-16le"),
+        (b"[\r\n1]", Framing::Lines, None, "--format documents"),
+        (b"\"a,b\",1", Framing::Lines, Some(b","), "--format csv"),
+        (b"hello", Framing::Json, None, "--format lines"),
+    ];
+    for (input, framing, separator, want) in table {
+        let form = Form::new(framing, separator, None);
+        let source = Batches::new(split(input, framing), form, rule(64, 8));
+        let error = source.with_reading(Reading::PresumedLines).next_batch().unwrap_err();
+        assert!(error.advice().is_some_and(|advice| advice.contains(want)), "{error}");
+    }
 }
 
 /// With a pipe that has two lines, and blocks after them.

@@ -14,12 +14,3 @@ pub fn format_of(bytes: &[u8]) -> Option<&'static str> {
         _ => None,
     }
 }
-
-/// What a user of the command line can do about an input in this format.
-#[must_use]
-pub fn advice(format: &str) -> String {
-    match format {
-        "zip" => "to append its content, pipe in the output of unzip -p FILE".to_owned(),
-        _ => format!("to append its content, pipe it through {format} -dc"),
-    }
-}

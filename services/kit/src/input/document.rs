@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 
 use super::{
     json::{self, JsonError},
-    scanner::Location,
+    values::Location,
 };
 
 /// Each level of nesting is another pass over the document.
@@ -139,7 +139,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::input::scanner::tests::any_json;
+    use crate::input::values::tests::any_json;
 
     fn key(field: &str, document: &str) -> Result<Bytes, String> {
         let parsed = record(document.as_bytes(), Location::of_line(1), Some(&field.parse()?));

@@ -15,7 +15,7 @@ use serde::{
 };
 use serde_json::value::RawValue;
 
-use super::{record::InputRecord, scanner::Location};
+use super::{record::InputRecord, values::Location};
 use crate::output::units;
 
 /// Why a value of the input can't be appended.
@@ -55,30 +55,40 @@ pub fn checked(piece: &[u8], location: Location) -> Result<&str, JsonError> {
     let text = utf8(piece)?;
     match serde_json::from_str::<IgnoredAny>(text) {
         Ok(_) => Ok(text),
-        Err(error) if error.is_eof() => {
-            Err(JsonError::Syntax("it ends in the middle of a value".to_owned()))
-        }
-        Err(error) => {
-            let message = located(&error, location);
-            Err(JsonError::Syntax(match cause(text, &error) {
-                Some(cause) => format!("{cause} ({message})"),
-                None => message,
-            }))
-        }
+        Err(error) => Err(syntax(piece, &error, location)),
     }
 }
 
+/// Explains the parser's error for `text`, which begins at `location`.
+pub(super) fn syntax(text: &[u8], error: &serde_json::Error, location: Location) -> JsonError {
+    if error.is_eof() {
+        return JsonError::Syntax("it ends in the middle of a value".to_owned());
+    }
+    let message = located(error, location);
+    JsonError::Syntax(match cause(text, error) {
+        Some(cause) => format!("{cause} ({message})"),
+        None => message,
+    })
+}
+
 /// Names a common mistake, where the parser only says what it expected.
-fn cause(text: &str, error: &serde_json::Error) -> Option<&'static str> {
-    let lines = text.split_inclusive('\n').take(error.line().saturating_sub(1));
-    let at = (lines.map(str::len).sum::<usize>() + error.column()).checked_sub(1)?;
+fn cause(text: &[u8], error: &serde_json::Error) -> Option<&'static str> {
+    let lines = text.split_inclusive(|byte| *byte == b'\n').take(error.line().saturating_sub(1));
+    let at = (lines.map(<[u8]>::len).sum::<usize>() + error.column()).checked_sub(1)?;
     let (before, rest) = text.split_at_checked(at)?;
-    let begins = |words: &[&str]| words.iter().any(|word| rest.starts_with(word));
+    let begins = |words: &[&str]| words.iter().any(|word| rest.starts_with(word.as_bytes()));
+    // In a string, the parser's position is the byte before the wrong one.
     if error.to_string().starts_with("control character") {
-        return text.ends_with('\n').then_some("a string is not closed at the end of its line");
+        return match rest.get(1)? {
+            b'\r' | b'\n' => Some("a string is not closed at the end of its line"),
+            0 => Some(quorate_text::ZERO_BYTE),
+            _ => None,
+        };
     }
     [
-        (begins(&["}", "]"]) && before.trim_ascii_end().ends_with(','), "trailing comma"),
+        (begins(&["}", "]"]) && before.trim_ascii_end().ends_with(b","), "trailing comma"),
+        (begins(&["\0"]), quorate_text::ZERO_BYTE),
+        (begins(&["\u{feff}"]), "a byte order mark is allowed only at the start of the input"),
         (begins(&["NaN", "Infinity"]), "NaN and Infinity are not allowed"),
         (begins(&["//", "/*", "#"]), "comments are not allowed"),
         (begins(&["'", "“", "„"]), "strings need straight double quotes"),

@@ -3,7 +3,7 @@ use quorate_client::ReadRecord;
 
 use super::*;
 use crate::{
-    input::scanner::tests::any_json,
+    input::values::tests::any_json,
     output::records::{RecordWriter, Show},
 };
 

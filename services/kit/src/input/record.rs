@@ -1,17 +1,14 @@
 //! From a piece of the input to a record.
 
-use std::fmt;
-
 use bytes::Bytes;
 use memchr::memmem::Finder;
 use quorate_client::{BatchBuilder, Record, RecordDetails};
 
 use super::{
-    compressed,
     document::{self, KeyField},
     json::{self, JsonError},
-    scanner::Location,
     split::Framing,
+    values::Location,
 };
 use crate::output::records::escaped;
 
@@ -20,13 +17,7 @@ pub enum Form {
     /// The piece is the value.
     Value,
     /// The key is before the first separator, the value after it.
-    Keyed {
-        /// Finds the separator.
-        separator: Box<Finder<'static>>,
-        /// Whether pieces are lines, so that a carriage return at their end belongs to the line end. An
-        /// input with keys and values is text, and often comes from Windows.
-        lines: bool,
-    },
+    Keyed(Box<Finder<'static>>),
     /// The piece is a record in JSON.
     Json,
     /// The piece is a JSON document, which is the value. This field of it is the key.
@@ -70,17 +61,15 @@ impl Form {
             (Framing::Json | Framing::Csv, _) => Self::Json,
             (Framing::Documents, _) => Self::Document(key_field),
             (_, None) => Self::Value,
-            (framing, Some(separator)) => Self::Keyed {
-                separator: Box::new(Finder::new(separator).into_owned()),
-                lines: framing == Framing::Lines,
-            },
+            (_, Some(separator)) => Self::Keyed(Box::new(Finder::new(separator).into_owned())),
         }
     }
 
-    /// Whether the input must be text, so that a byte order mark is never part of a record.
+    /// The text between key and value, if pieces have one.
     #[must_use]
-    pub fn is_text(&self) -> bool {
-        !matches!(self, Self::Value)
+    pub fn separator(&self) -> Option<&[u8]> {
+        let Self::Keyed(separator) = self else { return None };
+        Some(separator.needle())
     }
 
     /// The record for a piece. Errors in JSON have a position, counted from `location`.
@@ -90,32 +79,22 @@ impl Form {
     pub fn record(&self, piece: &[u8], location: Location) -> Result<InputRecord, String> {
         let (key, value) = match self {
             Self::Value => (None, piece),
-            Self::Keyed { separator, lines } => {
-                let text = match piece.strip_suffix(b"\r") {
-                    Some(text) if *lines => text,
-                    _ => piece,
-                };
-                split_key(text, separator)
+            Self::Keyed(finder) => {
+                let separator = finder.needle();
+                let at = finder.find(piece).ok_or_else(|| {
+                    format!("it lacks the key separator \"{}\"", escaped(separator))
+                })?;
+                (Some(&piece[..at]), &piece[at + separator.len()..])
             }
-            Self::Json => {
-                return json::record(piece, location).map_err(|e| explained(&e, piece, false));
-            }
+            Self::Json => return json::record(piece, location).map_err(|error| explained(&error)),
             Self::Document(key) => {
                 let record = document::record(piece, location, key.as_ref());
-                return record.map(on_one_line).map_err(|e| explained(&e, piece, key.is_some()));
+                return record.map(on_one_line).map_err(|error| explained(&error));
             }
         };
         let key = key.map(Bytes::copy_from_slice);
         let record = Record { key, ..Record::new(Bytes::copy_from_slice(value)) };
         Ok(record.into())
-    }
-}
-
-/// Key and value. Without a separator, there is no key.
-fn split_key<'a>(text: &'a [u8], separator: &Finder<'_>) -> (Option<&'a [u8]>, &'a [u8]) {
-    match separator.find(text) {
-        Some(at) => (Some(&text[..at]), &text[at + separator.needle().len()..]),
-        None => (None, text),
     }
 }
 
@@ -128,26 +107,12 @@ fn on_one_line(mut record: Record) -> InputRecord {
 }
 
 /// The error, with the option that the user probably wants.
-fn explained(error: &JsonError, piece: &[u8], has_key_field: bool) -> String {
-    match (error, compressed::format_of(piece)) {
-        (_, Some(format)) => {
-            format!("the input is compressed with {format}; {}", compressed::advice(format))
-        }
-        (JsonError::Foreign(_), _) => format!(
+fn explained(error: &JsonError) -> String {
+    match error {
+        JsonError::Foreign(_) => format!(
             "{error}; to append any JSON as it is, use --format documents, or --format lines for text"
         ),
-        (JsonError::Syntax(_), _) if has_key_field && !matches!(piece, [b'{' | b'[', ..]) => {
-            format!(
-                "{error}; for CSV, use --format csv; for lines of text, replace --key-field with \
-                 --key-separator"
-            )
-        }
-        (JsonError::Syntax(_), _) if !matches!(piece, [b'{' | b'[' | b'"', ..]) => {
-            format!(
-                "{error}; for CSV, use --format csv; to append lines of text, use --format lines"
-            )
-        }
-        _ => error.to_string(),
+        JsonError::Syntax(_) | JsonError::Field(_) => error.to_string(),
     }
 }
 
@@ -159,13 +124,6 @@ impl Separator {
     #[must_use]
     pub fn as_bytes(&self) -> &[u8] {
         &self.0
-    }
-}
-
-/// With escapes for invisible characters.
-impl fmt::Display for Separator {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&escaped(&self.0))
     }
 }
 
@@ -213,37 +171,26 @@ mod tests {
         Ok(Form::new(framing, separator, None).record(piece, Location::of_line(1))?.record)
     }
 
-    fn keyed(framing: Framing, separator: &str, piece: &[u8]) -> (Option<Vec<u8>>, Vec<u8>) {
-        let separator = parse_separator(separator).unwrap();
-        let record = parsed(framing, Some(separator.as_bytes()), piece).unwrap();
-        (record.key.map(|key| key.to_vec()), record.value.to_vec())
+    #[test]
+    fn keys() {
+        let table = [
+            ("=", "k=v=w", "k", "v=w"),
+            ("=", "=v", "", "v"),
+            ("=", "k=", "k", ""),
+            ("::", "a::b", "a", "b"),
+        ];
+        for (separator, piece, key, value) in table {
+            let record = parsed(Framing::Lines, Some(separator.as_bytes()), piece.as_bytes());
+            assert_eq!(record, Ok(Record::new(value).with_key(key)), "{piece}");
+        }
     }
 
     #[test]
-    fn keys() {
-        type Row<'a> = (&'a str, &'a [u8], Option<&'a [u8]>, &'a [u8]);
-        let table: [Row; 9] = [
-            ("=", b"k=v=w", Some(b"k"), b"v=w"),
-            ("=", b"=v", Some(b""), b"v"),
-            ("=", b"k=", Some(b"k"), b""),
-            ("=", b"none", None, b"none"),
-            ("::", b"a::b", Some(b"a"), b"b"),
-            ("\\t", b"k\tv", Some(b"k"), b"v"),
-            (",", b"k,v\r", Some(b"k"), b"v"),
-            (",", b"none\r", None, b"none"),
-            (",", b"k,v\r\r", Some(b"k"), b"v\r"),
-        ];
-        for (separator, piece, key, value) in table {
-            let want = (key.map(<[u8]>::to_vec), value.to_vec());
-            assert_eq!(keyed(Framing::Lines, separator, piece), want, "{separator} {piece:?}");
+    fn a_piece_without_the_separator_is_refused() {
+        for framing in [Framing::Lines, Framing::Null, Framing::LenPrefixed, Framing::Whole] {
+            let error = parsed(framing, Some(b"\t"), b"k v").unwrap_err();
+            assert_eq!(error, "it lacks the key separator \"\\t\"");
         }
-        let whole = keyed(Framing::Whole, ",", b"k,v\r");
-        assert_eq!(
-            whole,
-            (Some(b"k".to_vec()), b"v\r".to_vec()),
-            "there are no lines, so no line ends"
-        );
-        assert_eq!(parsed(Framing::Lines, None, b"a=b\r"), Ok(Record::new("a=b\r")));
     }
 
     #[test]
@@ -267,21 +214,12 @@ mod tests {
             assert_eq!(parse_separator(text).unwrap().as_bytes(), want, "{text:?}");
         }
         assert!(parse_separator("").is_err());
-        assert_eq!(parse_separator("\\t\\xff").unwrap().to_string(), "\\t\\xff");
     }
 
     #[test]
-    fn the_advice_fits_the_cause() {
-        let table: [(&[u8], &str); 4] = [
-            (b"hello", "use --format lines"),
-            (b"{\"id\":1}", "use --format documents, or --format lines for text"),
-            (b"{\"id\":", "it ends in the middle of a value"),
-            (b"\x1f\x8b\x08", "pipe it through gzip -dc"),
-        ];
-        for (piece, end) in table {
-            let error = parsed(Framing::Json, None, piece).unwrap_err();
-            assert!(error.ends_with(end), "{error}");
-        }
+    fn json_that_is_no_record_gets_advice() {
+        let error = parsed(Framing::Json, None, b"{\"id\":1}").unwrap_err();
+        assert!(error.ends_with("use --format documents, or --format lines for text"), "{error}");
     }
 
     #[test]
@@ -307,12 +245,13 @@ mod tests {
             piece in vec(prop_oneof![Just(b'a'), Just(b'b'), Just(b'\r')], 0..12),
             separator in vec(prop_oneof![Just(b'a'), Just(b'b')], 1..3),
         ) {
-            let record = parsed(Framing::Whole, Some(&separator), &piece).unwrap();
-            let joined = match &record.key {
-                Some(key) => [key, &separator[..], &record.value].concat(),
-                None => record.value.to_vec(),
-            };
-            prop_assert_eq!(joined, piece);
+            match parsed(Framing::Whole, Some(&separator), &piece) {
+                Ok(record) => {
+                    let key = record.key.expect("a key");
+                    prop_assert_eq!([&key[..], &separator[..], &record.value[..]].concat(), piece);
+                }
+                Err(_) => prop_assert!(!piece.windows(separator.len()).any(|part| part == separator)),
+            }
         }
     }
 }

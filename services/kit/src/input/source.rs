@@ -30,13 +30,8 @@ impl Source {
     /// Its length in UTF-8, if that is known without converting it.
     #[must_use]
     pub fn text_len(&self, encoding: Encoding) -> Option<u64> {
-        let converted = match encoding {
-            Encoding::Auto | Encoding::Utf8 => {
-                matches!(self.head, [0xff, 0xfe] | [0xfe, 0xff])
-            }
-            Encoding::Utf16Le | Encoding::Utf16Be | Encoding::Windows1252 => true,
-            Encoding::Raw => false,
-        };
+        let is_utf16 = quorate_text::Encoding::for_bom(&self.head).is_some();
+        let converted = encoding.converted().is_some() || (is_utf16 && encoding != Encoding::Raw);
         self.len.filter(|_| !converted)
     }
 }

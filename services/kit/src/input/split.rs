@@ -2,12 +2,12 @@
 
 use std::io::{self, Read};
 
-use super::scanner::{Location, ScanError, Scanner};
+use super::values::{self, Location, SyntaxError, Values};
 
 /// How an input is divided into records.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum Framing {
-    /// Each line is a record, without its line feed
+    /// Each line is a record, without its line end
     #[default]
     Lines,
     /// Records end with a zero byte (`find -print0`)
@@ -49,7 +49,7 @@ pub const MAX_RECORD_BYTES: usize = 64 << 20;
 
 /// Read this many bytes at a time: enough that system calls cost little per record, few enough to stay
 /// in the processor's cache.
-const READ_BYTES: usize = 256 << 10;
+pub(super) const READ_BYTES: usize = 256 << 10;
 
 /// Why an input can't be divided into records.
 #[derive(Debug, thiserror::Error)]
@@ -57,12 +57,12 @@ pub enum SplitError {
     /// The operating system failed to read it.
     #[error("reading failed: {0}")]
     Io(io::Error),
-    /// Its text encoding is invalid or not supported.
+    /// A reader that converts it has refused it.
     #[error("{0}")]
     Encoding(io::Error),
     /// It is not a sequence of JSON values.
     #[error(transparent)]
-    Json(#[from] ScanError),
+    Json(#[from] SyntaxError),
     /// A record is over [`MAX_RECORD_BYTES`].
     #[error("{unit} {number} is longer than {MAX_RECORD_BYTES} bytes")]
     TooLong {
@@ -97,7 +97,9 @@ pub struct Splitter<R> {
     input: R,
     framing: Framing,
     /// Divides JSON.
-    scanner: Scanner,
+    values: Values,
+    /// Whether the buffer holds the next JSON value up to its end, or up to its first error.
+    has_value: bool,
     /// `buffer[start..]` was read from the input and not consumed yet.
     buffer: Vec<u8>,
     start: usize,
@@ -117,10 +119,11 @@ impl<R: Read> Splitter<R> {
         Self {
             input,
             framing,
-            scanner: match framing {
-                Framing::Documents => Scanner::of_documents(),
-                _ => Scanner::of_records(),
+            values: match framing {
+                Framing::Documents => Values::of_documents(),
+                _ => Values::of_records(),
             },
+            has_value: false,
             buffer: Vec::new(),
             start: 0,
             searched: 0,
@@ -153,7 +156,11 @@ impl<R: Read> Splitter<R> {
                     None => return Ok(None),
                 }
             }
-            self.fill()?;
+            if self.framing.is_json() && self.start < self.buffer.len() {
+                self.fill_value()?;
+            } else {
+                self.fill()?;
+            }
         };
         self.peeked = Some(found);
         let at = self.start + found.skip;
@@ -164,10 +171,11 @@ impl<R: Read> Splitter<R> {
     pub fn advance(&mut self) {
         let found = self.peeked.take().expect("advance follows a peek that found a record");
         if self.framing.is_json() {
-            self.scanner.pass(&self.buffer[self.start..][..found.total]);
+            self.values.pass(&self.buffer[self.start..][..found.total]);
         }
         self.start += found.total;
         self.searched = 0;
+        self.has_value = false;
         self.records += 1;
         self.consumed += found.total as u64;
     }
@@ -179,13 +187,14 @@ impl<R: Read> Splitter<R> {
     /// As [`Splitter::peek`].
     pub fn following(&mut self) -> Result<Option<u8>, SplitError> {
         let found = self.peeked.expect("a record was peeked at");
-        let (mut scanner, mut after) = (self.scanner, found.total);
+        let mut values = self.values;
+        let mut after = found.total;
         if self.framing.is_json() {
-            scanner.pass(&self.buffer[self.start..][..after]);
+            values.pass(&self.buffer[self.start..][..after]);
         }
         loop {
             if self.framing.is_json() {
-                after += scanner.skip(&self.buffer[self.start + after..]);
+                after += values.skip(&self.buffer[self.start + after..]);
             }
             match self.buffer.get(self.start + after) {
                 None if !self.ended => self.fill()?,
@@ -198,7 +207,7 @@ impl<R: Read> Splitter<R> {
     /// Where the next record begins. Its `line` counts [`Framing::unit`].
     pub fn location(&self) -> Location {
         if self.framing.is_json() {
-            self.scanner.location()
+            self.values.location()
         } else {
             Location::of_line(self.records + 1)
         }
@@ -233,10 +242,10 @@ impl<R: Read> Splitter<R> {
                 .filter(|len| waiting.len() - 4 >= *len)
                 .map(|len| Found { skip: 4, len, total: 4 + len }),
             Framing::Json | Framing::Documents | Framing::Csv => {
-                let skipped = self.scanner.skip(waiting);
+                let skipped = self.values.skip(waiting);
                 self.start += skipped;
                 self.consumed += skipped as u64;
-                let len = self.scanner.find(&waiting[skipped..], self.ended)?;
+                let len = self.values.find(&waiting[skipped..], self.ended || self.has_value)?;
                 len.map(|len| Found { skip: 0, len, total: len })
             }
         })
@@ -281,6 +290,15 @@ impl<R: Read> Splitter<R> {
         Ok(Some(Found { skip: 0, len: have, total: have }))
     }
 
+    /// Reads the rest of the JSON value at `start`. One parser follows all reads, because parsing from
+    /// the start after each of them would take quadratic time.
+    fn fill_value(&mut self) -> Result<(), SplitError> {
+        let read = values::read_one(&mut Unconsumed { splitter: self, given: 0 });
+        read.map_err(|error| error.downcast::<SplitError>().unwrap_or_else(SplitError::Io))?;
+        self.has_value = true;
+        Ok(())
+    }
+
     fn fill(&mut self) -> Result<(), SplitError> {
         let waiting = self.buffer.len() - self.start;
         let promised = match self.framing {
@@ -306,6 +324,25 @@ impl<R: Read> Splitter<R> {
         self.buffer.truncate(waiting + read.as_ref().copied().unwrap_or(0));
         self.ended = read? == 0;
         Ok(())
+    }
+}
+
+/// Reads ahead in a splitter's input. The bytes stay in its buffer.
+struct Unconsumed<'a, R> {
+    splitter: &'a mut Splitter<R>,
+    /// How many bytes after the splitter's `start` were returned.
+    given: usize,
+}
+
+impl<R: Read> Read for Unconsumed<'_, R> {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        let splitter = &mut *self.splitter;
+        if splitter.start + self.given == splitter.buffer.len() && !splitter.ended {
+            splitter.fill().map_err(io::Error::other)?;
+        }
+        let length = (&splitter.buffer[splitter.start + self.given..]).read(out)?;
+        self.given += length;
+        Ok(length)
     }
 }
 

@@ -66,6 +66,8 @@ fn an_endless_record_does_not_fill_the_memory() {
     let endless = io::repeat(b'x');
     let err = all(endless, Framing::Lines).unwrap_err();
     assert!(matches!(err, SplitError::TooLong { number: 1, .. }), "{err}");
+    let err = all((&b"\""[..]).chain(io::repeat(b'x')), Framing::Json).unwrap_err();
+    assert!(matches!(err, SplitError::TooLong { number: 1, .. }), "{err}");
     // A length over the limit is refused before anything is read.
     let err = all(&b"\xff\xff\xff\xff...."[..], Framing::LenPrefixed).unwrap_err();
     assert!(matches!(err, SplitError::TooLong { number: 1, .. }), "{err}");

@@ -1,8 +1,11 @@
 //! Prints records, and the rows of tables, to stdout.
+//!
+//! A terminal takes control characters as commands, so no format sends it one from a record. A file or
+//! a pipe gets values unchanged.
 
 use std::{
     fs::File,
-    io::{self, BufWriter, Write},
+    io::{self, BufWriter, IsTerminal, Write},
     os::fd::AsFd,
 };
 
@@ -22,9 +25,9 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// How a record is written to stdout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Show {
-    /// The value, and a line feed
+    /// The value, and a line feed; on a terminal, control characters are escaped
     Value,
-    /// Only the bytes of the value
+    /// Only the bytes of the value; on a terminal, control characters are escaped
     Raw,
     /// Offset, time, key and value, separated by tabs
     Full,
@@ -40,6 +43,7 @@ pub struct RecordWriter<W: Write> {
     show: Show,
     written: u64,
     partition: Option<u32>,
+    is_terminal: bool,
 }
 
 // Not generic, so that the work for each record is compiled and optimized in this crate.
@@ -51,7 +55,7 @@ impl RecordWriter<File> {
     pub fn stdout(show: Show) -> Result<Self, Failure> {
         super::keep_stdout_private();
         let fd = io::stdout().as_fd().try_clone_to_owned().map_err(|e| stdout_failed(&e))?;
-        Ok(Self::new(File::from(fd), show))
+        Ok(Self { is_terminal: fd.is_terminal(), ..Self::new(File::from(fd), show) })
     }
 
     /// Whether the reader of the pipe has ended. Otherwise only a write would find out, and a tail may
@@ -101,7 +105,8 @@ impl RecordWriter<File> {
 impl<W: Write> RecordWriter<W> {
     /// A writer to `out`.
     pub fn new(out: W, show: Show) -> Self {
-        Self { out: BufWriter::with_capacity(BUFFER_BYTES, out), show, written: 0, partition: None }
+        let out = BufWriter::with_capacity(BUFFER_BYTES, out);
+        Self { out, show, written: 0, partition: None, is_terminal: false }
     }
 
     /// Names the partition of the following records: in JSON, and as a first column of the full format.
@@ -127,7 +132,7 @@ impl<W: Write> RecordWriter<W> {
                 }
                 view["offset"] = row.offset.into();
                 view["timestamp_ms"] = row.timestamp_ms.into();
-                json_text(&view, false)
+                self.json(&view)
             }
             _ => escaped(&row.key),
         };
@@ -164,7 +169,8 @@ impl<W: Write> RecordWriter<W> {
                     KeyView::Hex(hex) => line["id_hex"] = hex.into(),
                 }
                 line["due_ms"] = (*due_ms).into();
-                writeln!(self.out, "{}", json_text(&line, false))
+                let line = self.json(&line);
+                writeln!(self.out, "{line}")
             }
         };
         written.map_err(|e| stdout_failed(&e))?;
@@ -197,7 +203,7 @@ impl<W: Write> RecordWriter<W> {
                     null_value: false,
                     headers: Vec::new(),
                 };
-                json_text(&view, false) + "\n"
+                self.json(&view) + "\n"
             }
         };
         self.out.write_all(line.as_bytes()).map_err(|e| stdout_failed(&e))?;
@@ -217,9 +223,9 @@ impl<W: Write> RecordWriter<W> {
     pub(crate) fn record(&mut self, read: &ReadRecord, details: &RecordDetails) -> io::Result<()> {
         let record = &read.record;
         match self.show {
-            Show::Raw => self.out.write_all(&record.value),
+            Show::Raw => self.value(&record.value),
             Show::Value => {
-                self.out.write_all(&record.value)?;
+                self.value(&record.value)?;
                 self.out.write_all(b"\n")
             }
             Show::Full => {
@@ -232,10 +238,40 @@ impl<W: Write> RecordWriter<W> {
             }
             Show::Json => {
                 let view = RecordView { partition: self.partition, ..view(read, details) };
-                writeln!(self.out, "{}", json_text(&view, false))
+                let line = self.json(&view);
+                writeln!(self.out, "{line}")
             }
         }
     }
+
+    fn value(&mut self, value: &[u8]) -> io::Result<()> {
+        if self.is_terminal && !is_plain_text(value) {
+            return self.out.write_all(escaped(value).as_bytes());
+        }
+        self.out.write_all(value)
+    }
+
+    /// JSON itself escapes only the control characters below the space.
+    fn json(&self, view: &impl Serialize) -> String {
+        let text = json_text(view, false);
+        if !self.is_terminal {
+            return text;
+        }
+        let mut shown = String::with_capacity(text.len());
+        for c in text.chars() {
+            match c.is_control() {
+                true => shown.push_str(&format!("\\u{:04x}", u32::from(c))),
+                false => shown.push(c),
+            }
+        }
+        shown
+    }
+}
+
+/// Whether a terminal shows the value, and takes none of it for a command.
+fn is_plain_text(value: &[u8]) -> bool {
+    let is_shown = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
+    std::str::from_utf8(value).is_ok_and(|text| text.chars().all(is_shown))
 }
 
 fn key_column(key: Option<&[u8]>) -> String {
@@ -388,6 +424,30 @@ mod tests {
         for (show, record, want) in table {
             assert_eq!(shown(show, record), want, "{show:?}");
         }
+    }
+
+    #[test]
+    fn no_format_sends_a_terminal_a_control_character() {
+        let text = "\x1b[2J\u{9b}\x7f\r";
+        let record = Record::new(text).with_key(text).with_header(text, text);
+        let read = ReadRecord { offset: 7, timestamp_ms: 0, record };
+        for &show in Show::value_variants() {
+            let mut writer =
+                RecordWriter { is_terminal: true, ..RecordWriter::new(Vec::new(), show) };
+            writer.record(&read, &RecordDetails::default()).unwrap();
+            writer.deletion(text.as_bytes(), None).unwrap();
+            writer.flush().unwrap();
+            let written = writer.out.get_ref();
+            assert!(is_plain_text(written), "{show:?}: {written:?}");
+            if show == Show::Json {
+                let line = written.split(|byte| *byte == b'\n').next().unwrap();
+                assert_eq!(
+                    serde_json::from_slice::<serde_json::Value>(line).unwrap()["value"],
+                    text
+                );
+            }
+        }
+        assert_eq!(shown(Show::Raw, read.record), text, "a pipe gets the bytes");
     }
 
     #[test]

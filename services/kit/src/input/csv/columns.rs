@@ -1,6 +1,6 @@
 //! Makes a record of a row. Cells stay text: 007, 1.234 and 01/02/2026 have no certain meaning.
 
-use std::{collections::HashSet, sync::mpsc::Sender};
+use std::collections::HashSet;
 
 use super::{Key, rows::Row};
 use crate::output::json_text;
@@ -14,32 +14,22 @@ pub(super) struct Columns {
     key: Key,
     key_column: Option<usize>,
     is_first_row: bool,
-    has_reported_spaces: bool,
-    notices: Sender<String>,
 }
 
 impl Columns {
     /// Without `names`, the first row has them.
-    pub fn new(names: Vec<String>, key: Key, notices: Sender<String>) -> Self {
-        Self {
-            names,
-            key,
-            key_column: None,
-            is_first_row: true,
-            has_reported_spaces: false,
-            notices,
-        }
+    pub fn new(names: Vec<String>, key: Key) -> Self {
+        Self { names, key, key_column: None, is_first_row: true }
     }
 
     /// The record in JSON; `None` for the row that names the columns.
     pub fn record(&mut self, row: &Row<'_>) -> Result<Option<String>, String> {
         if matches!(self.key, Key::FirstCell(_)) {
             let value = match row.cells.len() {
-                1 => return Err("it lacks the separator, so it has no key".to_owned()),
+                1 => return Err("it lacks the key separator".to_owned()),
                 2 => quoted(&row.cells[1]),
                 _ => quoted(&String::from_utf8_lossy(row.after_first_cell())),
             };
-            self.report_spaces(row);
             return Self::keyed(row, 0, &value).map(Some);
         }
         if std::mem::take(&mut self.is_first_row) {
@@ -49,16 +39,10 @@ impl Columns {
             }
             self.check_names()?;
             if has_names {
-                self.notify(format!(
-                    "line {} names the columns {}; if it is data, use --columns",
-                    row.line,
-                    self.listed()
-                ));
                 return Ok(None);
             }
         }
         let value = self.object(row)?;
-        self.report_spaces(row);
         match self.key_column {
             Some(column) => Self::keyed(row, column, &value).map(Some),
             None => Ok(Some(format!("{{\"value\":{value}}}"))),
@@ -120,19 +104,6 @@ impl Columns {
         Ok(format!("{{\"key\":{},\"value\":{value}}}", quoted(key)))
     }
 
-    fn report_spaces(&mut self, row: &Row<'_>) {
-        if !self.has_reported_spaces
-            && let Some(column) = row.cells.iter().position(|cell| cell.trim().len() < cell.len())
-        {
-            self.has_reported_spaces = true;
-            self.notify(format!(
-                "line {}: cell {} keeps the spaces around it",
-                row.line,
-                column + 1
-            ));
-        }
-    }
-
     fn listed(&self) -> String {
         let names = self.names.iter().filter(|name| !name.is_empty());
         let names: Vec<_> = names.map(|name| format!("{name:?}")).collect();
@@ -140,11 +111,6 @@ impl Columns {
             Some(more @ 1..) => format!("{} and {more} more", names[..LISTED_NAMES].join(", ")),
             _ => names.join(", "),
         }
-    }
-
-    fn notify(&self, notice: String) {
-        // It fails only if the caller has dropped the receiver, and so wants no notices.
-        let _ = self.notices.send(notice);
     }
 }
 

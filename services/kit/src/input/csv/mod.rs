@@ -12,7 +12,6 @@ mod tests;
 use std::{
     collections::VecDeque,
     io::{self, Read},
-    sync::mpsc::Sender,
 };
 
 use clap::Args;
@@ -62,16 +61,16 @@ fn parse_delimiter(text: &str) -> Result<u8, String> {
 
 type Input = Box<dyn Read + Send>;
 
-/// Converts `input`, which is UTF-8. What was assumed about it is sent to `notices`.
+/// Converts `input`, which is UTF-8.
 #[must_use]
-pub fn to_json(input: Input, args: CsvArgs, key: Key, notices: Sender<String>) -> Input {
+pub fn to_json(input: Input, args: CsvArgs, key: Key) -> Input {
     let delimiter = match key {
         Key::FirstCell(delimiter) => Some(delimiter),
         Key::None | Key::Column(_) => args.delimiter,
     };
     Box::new(Converter {
         rows: Rows::new(input, delimiter, args.skip_lines),
-        columns: Columns::new(args.columns, key, notices),
+        columns: Columns::new(args.columns, key),
         json: VecDeque::new(),
         line: 1,
         failed: None,

@@ -8,7 +8,6 @@ use std::io;
 use csv::{ByteRecord, ReaderBuilder, StringRecord};
 
 use super::{Input, invalid, lines::Lines};
-use crate::input::compressed;
 
 const DELIMITERS: [u8; 4] = *b",;\t|";
 
@@ -82,7 +81,10 @@ impl Rows {
     /// Passes the lines before the first row, and chooses the delimiter.
     fn open(&mut self, mut lines: Lines) -> io::Result<csv::Reader<Lines>> {
         let length = lines.find(is_line_end)?;
-        refuse_binary(&lines.waiting()[..length])?;
+        if lines.waiting()[..length].contains(&0) {
+            let why = format!("{}; save it as \"CSV UTF-8\"", quorate_text::ZERO_BYTE);
+            return Err(invalid(1, &why));
+        }
         loop {
             let length = lines.find(is_line_end)?;
             match &lines.waiting()[..length] {
@@ -118,15 +120,6 @@ fn io_error(error: csv::Error) -> io::Error {
         csv::ErrorKind::Io(cause) => io::Error::new(cause.kind(), cause.to_string()),
         _ => error.into(),
     }
-}
-
-fn refuse_binary(head: &[u8]) -> io::Result<()> {
-    let format = compressed::format_of(head);
-    if format == Some("zip") || head.starts_with(b"\xd0\xcf\x11\xe0") {
-        return Err(invalid(1, "this is a workbook or a zip file; save the sheet as CSV"));
-    }
-    let Some(format) = format else { return Ok(()) };
-    Err(invalid(1, &format!("it is compressed with {format}; {}", compressed::advice(format))))
 }
 
 /// The delimiter that the first row has most often outside of quotes.

@@ -1,4 +1,4 @@
-use std::{io::Cursor, sync::mpsc};
+use std::io::Cursor;
 
 use proptest::{collection::vec, prelude::*, sample::select};
 use serde_json::{Value, json};
@@ -9,7 +9,7 @@ use super::*;
 fn converted(input: &[u8], cut: usize, args: CsvArgs, key: Key) -> Result<Vec<Value>, String> {
     let (first, second) = input.split_at(cut.min(input.len()));
     let input = Cursor::new(first.to_vec()).chain(Cursor::new(second.to_vec()));
-    let json = io::read_to_string(to_json(Box::new(input), args, key, mpsc::channel().0));
+    let json = io::read_to_string(to_json(Box::new(input), args, key));
     let json = json.map_err(|error| error.to_string())?;
     Ok(serde_json::Deserializer::from_str(&json).into_iter().map(Result::unwrap).collect())
 }
@@ -48,7 +48,7 @@ fn an_unclear_row_is_refused_with_its_line() {
         (b"id;a,b", "line 1: ',' or ';'"),
         (b"Prices\nid,a", "line 1: there is no column"),
         (b"id\n1;2", "line 2: it seems to have several cells"),
-        (b"PK\x03\x04", "line 1: this is a workbook"),
+        (b"i\0d\0\r\0\n\0", "line 1: it has a zero byte"),
     ];
     for (input, why) in table {
         let error = by_id(input, CsvArgs::default()).unwrap_err();

@@ -1,10 +1,7 @@
 use proptest::{collection::vec, prelude::*};
 use serde_json::Value;
 
-use crate::input::{
-    json,
-    split::{Framing, Splitter, tests::Pieces},
-};
+use crate::input::split::{Framing, SplitError, Splitter, tests::Pieces};
 
 /// Any JSON, with strings that look like structure.
 pub(crate) fn any_json() -> impl Strategy<Value = Value> {
@@ -28,10 +25,7 @@ fn documents(input: &[u8], cuts: Vec<usize>) -> Result<Vec<String>, String> {
     let mut splitter = Splitter::new(Pieces(input, cuts, 0), Framing::Documents);
     let mut found = Vec::new();
     while let Some(piece) = splitter.peek().map_err(|error| error.to_string())? {
-        let (piece, location) = (piece.to_vec(), splitter.location());
-        let text =
-            json::checked(&piece, location).map_err(|error| format!("{location}: {error}"))?;
-        found.push(text.to_owned());
+        found.push(String::from_utf8(piece.to_vec()).expect("the input is UTF-8"));
         splitter.advance();
     }
     Ok(found)
@@ -47,7 +41,7 @@ fn values_are_found_in_every_shape() {
         ("[ {\"a\": \"]\\\\\"} ,2.50,\n[1]]\n", &["{\"a\": \"]\\\\\"}", "2.50", "[1]"]),
         ("[{}]\n[]\n[{ }]", &["{}", "{ }"]),
         ("{}\n[1,2]\n", &["{}", "[1,2]"]),
-        ("{}\n\u{feff}{}", &["{}", "{}"]),
+        ("{\"a\":-1.5e3} -20.5", &["{\"a\":-1.5e3}", "-20.5"]),
         ("\u{1e}{}\n\u{1e}1\n", &["{}", "1"]),
     ];
     for (input, want) in table {
@@ -68,6 +62,9 @@ fn errors_name_the_line_and_the_cause() {
         ("[1 2]", "line 1: invalid JSON: expected `,` or `]` at column 4"),
         ("{},\n{}", "line 1: invalid JSON: a comma outside an array at column 3"),
         ("{}}", "line 1: invalid JSON: expected value at column 3"),
+        ("{}\n\u{feff}{}", "line 2: invalid JSON: a byte order mark is allowed only at the start"),
+        ("{\0}\0", "line 1: invalid JSON: it has a zero byte, so it may be UTF-16 without"),
+        ("\"\0\"\0", "line 1: invalid JSON: it has a zero byte"),
         ("[1,2]\n[3,4]", "line 2: more follows an array"),
     ] {
         let error = documents(input.as_bytes(), vec![3]).unwrap_err();
@@ -82,8 +79,15 @@ fn a_broken_line_does_not_take_the_rest_with_it() {
     for start in ["{\"a\":\n{}\n{}", "{\"a\":[1,\n{}\n{}", "{\"a\n"] {
         let input = start.as_bytes().chain(std::io::repeat(b' '));
         let mut splitter = Splitter::new(input, Framing::Json);
-        assert!(splitter.peek().unwrap().unwrap().len() <= start.len());
+        assert!(matches!(splitter.peek(), Err(SplitError::Json(_))), "{start}");
     }
+}
+
+/// Parsing the value from its start after each of these reads would take minutes.
+#[test]
+fn a_long_value_is_parsed_once_however_it_arrives() {
+    let input = format!("{{\"a\":[{}1]}}", "1,".repeat(1 << 20));
+    assert_eq!(documents(input.as_bytes(), vec![256]).unwrap(), [input]);
 }
 
 #[test]

@@ -1,12 +1,18 @@
 //! Finds the values in a stream of JSON: one on each line, pretty-printed, concatenated, or the elements
 //! of arrays.
 //!
-//! It looks at each byte once and keeps none, so an array can be larger than the memory. It checks the
-//! syntax between the values; the values themselves are checked when they are parsed ([`super::json`]).
+//! `serde_json`'s stream finds the end of each value. It would take an array as one value, so the
+//! brackets and commas of an outer array are passed here, and the array can be larger than the memory.
 
-use std::fmt;
+use std::{
+    fmt,
+    io::{self, BufReader, Read},
+};
 
-use super::encoding::MARK;
+use serde::de::IgnoredAny;
+use serde_json::Deserializer;
+
+use super::json;
 
 /// Where a value begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,12 +53,14 @@ impl fmt::Display for Location {
     }
 }
 
-/// What is wrong between two values.
+/// Why an input is not a sequence of JSON values.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {why}")]
-pub struct ScanError {
-    line: u64,
+#[error("{location}: {why}")]
+pub struct SyntaxError {
+    location: Location,
     why: String,
+    /// Whether the input doesn't even begin like JSON.
+    pub is_other_format: bool,
 }
 
 /// What may come next, other than white space.
@@ -69,9 +77,9 @@ enum Expect {
     End,
 }
 
-/// Call [`Scanner::skip`], then [`Scanner::find`], then [`Scanner::pass`] if it found a value.
+/// Call [`Values::skip`], then [`Values::find`], then [`Values::pass`] if it found a value.
 #[derive(Clone, Copy, Debug)]
-pub struct Scanner {
+pub struct Values {
     /// Whether any JSON is a valid value, so that an array could be one too.
     documents: bool,
     /// Whether an array at the top level is divided into its elements.
@@ -82,11 +90,9 @@ pub struct Scanner {
     expect: Expect,
     location: Location,
     values: u64,
-    /// The value whose end is being searched for.
-    value: Option<Search>,
 }
 
-impl Scanner {
+impl Values {
     /// For records, which are never arrays.
     #[must_use]
     pub fn of_records() -> Self {
@@ -97,7 +103,6 @@ impl Scanner {
             expect: Expect::Top,
             location: Location::of_line(1),
             values: 0,
-            value: None,
         }
     }
 
@@ -123,8 +128,8 @@ impl Scanner {
         loop {
             (self.expect, rest) = match (self.expect, rest) {
                 (any, [b' ' | b'\t' | b'\r' | b'\n', rest @ ..]) => (any, rest),
-                // A form feed, the separator of RFC 7464, and the byte order mark of a concatenated file.
-                (Top, [0x0c | 0x1e, rest @ ..] | [0xef, 0xbb, 0xbf, rest @ ..]) => (Top, rest),
+                // RFC 7464 puts this separator before each value.
+                (Top, [0x1e, rest @ ..]) => (Top, rest),
                 (Top, [b'[', rest @ ..]) if self.divides => (First, rest),
                 (First | Comma, [b']', rest @ ..]) => {
                     (if self.ambiguous { End } else { Top }, rest)
@@ -138,40 +143,47 @@ impl Scanner {
         skipped
     }
 
-    /// The length of the value that `bytes` begin with. `None` if more bytes are needed, which are then
-    /// passed together with these, or if the input has `ended` without another value.
+    /// The length of the value that `bytes` begin with. `None` if there is none, or if more bytes could
+    /// change the result. They can't if `is_final`: the input has ended, or [`read_one`] has returned.
     ///
     /// # Errors
-    /// No value can begin here, or the input ends inside an array.
-    pub fn find(&mut self, bytes: &[u8], ended: bool) -> Result<Option<usize>, ScanError> {
+    /// No valid value begins here, or the input ends inside an array.
+    pub fn find(&self, bytes: &[u8], is_final: bool) -> Result<Option<usize>, SyntaxError> {
         use Expect::{Comma, Element, End, First, Top};
-        let (line, column) = (self.location.line, self.location.indent + 1);
-        let invalid = |why: &str| {
-            Err(ScanError { line, why: format!("invalid JSON: {why} at column {column}") })
-        };
-        let cut = || {
-            let why = "invalid JSON: the input ends before the array is closed".to_owned();
-            Err(ScanError { line, why })
-        };
+        let between =
+            |why: String| Err(SyntaxError { location: self.location, why, is_other_format: false });
+        let column = self.location.indent + 1;
+        let invalid = |why: &str| between(format!("invalid JSON: {why} at column {column}"));
+        let cut = || between("invalid JSON: the input ends before the array is closed".to_owned());
         match (self.expect, bytes) {
-            (First | Element | Comma, []) if ended => return cut(),
+            (First | Element | Comma, []) if is_final => return cut(),
             (_, []) => return Ok(None),
-            (Top, _) if !ended && MARK.starts_with(bytes) => return Ok(None),
             (Top, [b',', ..]) => return invalid("a comma outside an array"),
             (Element, [b']', ..]) => return invalid("trailing comma"),
             (Comma, _) => return invalid("expected `,` or `]`"),
             (End, _) => {
                 let why = "more follows an array whose elements are the documents; if each array is a \
                            document, enclose them all in one array";
-                return Err(ScanError { line, why: why.to_owned() });
+                return between(why.to_owned());
             }
             _ => {}
         }
-        match self.value.get_or_insert_default().end(bytes) {
-            None if !ended => Ok(None),
-            // The last digits of a number may be missing.
-            None if self.expect != Top && bytes.last().is_some_and(u8::is_ascii_digit) => cut(),
-            length => Ok(length.or(Some(bytes.len()))),
+        let mut stream = Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
+        let parsed = stream.next();
+        let length = stream.byte_offset();
+        let may_lack_digits = length == bytes.len() && bytes[length - 1].is_ascii_digit();
+        match parsed {
+            Some(Ok(_)) if !may_lack_digits => Ok(Some(length)),
+            _ if !is_final => Ok(None),
+            Some(Err(error)) => Err(SyntaxError {
+                location: self.location(),
+                why: json::syntax(bytes, &error, self.location).to_string(),
+                is_other_format: self.values == 0
+                    && self.expect == Top
+                    && !b"{\"\0".contains(&bytes[0]),
+            }),
+            _ if self.expect == Top => Ok(Some(length)),
+            _ => cut(),
         }
     }
 
@@ -185,59 +197,20 @@ impl Scanner {
         }
         self.location.pass(value);
         self.values += 1;
-        self.value = None;
     }
 }
 
-/// The search for the end of a value.
-#[derive(Clone, Copy, Debug, Default)]
-struct Search {
-    /// How many bytes were searched.
-    at: usize,
-    depth: usize,
-    in_string: bool,
-    escaped: bool,
-    /// The last byte outside a string that was not white space.
-    last: u8,
-}
-
-impl Search {
-    /// The length of the value. Some errors end it early: a line that was cut off must not take all later
-    /// lines with it, or keep a pipe waiting.
-    fn end(&mut self, bytes: &[u8]) -> Option<usize> {
-        let is_word = !matches!(bytes[0], b'{' | b'[' | b'"');
-        while let Some(&byte) = bytes.get(self.at) {
-            self.at += 1;
-            if is_word {
-                if self.at > 1 && (byte.is_ascii_whitespace() || b",[]{}\"".contains(&byte)) {
-                    return Some(self.at - 1);
-                }
-            } else if self.in_string {
-                let closes = byte == b'"' && !self.escaped;
-                self.escaped = byte == b'\\' && !self.escaped;
-                self.in_string = !closes;
-                if byte == b'\n' || (closes && self.depth == 0) {
-                    return Some(self.at);
-                }
-            } else {
-                match byte {
-                    b' ' | b'\t' | b'\r' | b'\n' => continue,
-                    b'"' => self.in_string = true,
-                    b'{' | b'[' if self.depth == 0 || b":,[".contains(&self.last) => {
-                        self.depth += 1
-                    }
-                    b'{' | b'[' => return Some(self.at),
-                    b'}' | b']' if self.depth == 1 => return Some(self.at),
-                    b'}' | b']' => self.depth -= 1,
-                    _ => {}
-                }
-                self.last = byte;
-            }
-        }
-        None
+/// Reads `input` until its first value has ended or is invalid, and waits for no byte after that.
+///
+/// # Errors
+/// `input` fails. Invalid JSON is left to [`Values::find`].
+pub fn read_one(input: &mut dyn Read) -> io::Result<()> {
+    match Deserializer::from_reader(BufReader::new(input)).into_iter::<IgnoredAny>().next() {
+        Some(Err(error)) if error.is_io() => Err(error.into()),
+        _ => Ok(()),
     }
 }
 
 #[cfg(test)]
-#[path = "scanner_tests.rs"]
+#[path = "values_tests.rs"]
 pub(crate) mod tests;
