@@ -211,7 +211,7 @@ func (d *Delivery) append(ctx context.Context, parts []AppendPart, deadLetterLog
 	if err == nil || err.Kind != ErrProducerUnknown {
 		return appended, err
 	}
-	// A log with too many producers forgets them early.
+	// A log forgets a producer after a quiet day.
 	d.consumer.mu.Lock()
 	for _, part := range parts {
 		delete(d.consumer.idle, part.Log)

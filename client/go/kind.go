@@ -35,7 +35,7 @@ const (
 	// ErrProducerUnknown: the log does not know the producer, and the sequence is above 0. Either the producer
 	// is new, or the log has forgotten it.
 	ErrProducerUnknown
-	// ErrTooManyProducers: the log remembers as many producers as it can.
+	// ErrTooManyProducers is never sent: a log remembers any number of producers.
 	ErrTooManyProducers
 	// ErrTrimmed: the offset was trimmed. [Error.StartOffset] is the first one that can be read.
 	ErrTrimmed

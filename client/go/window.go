@@ -14,16 +14,15 @@ import (
 // the producer always starts again with the oldest unanswered batch. So old connections may still deliver copies of a
 // batch: it is appended once, and never before its predecessor.
 //
-// A log forgets a producer a day after its last append, earlier if it has to remember others, and when the producer
-// ends. After that:
+// A log forgets a producer a day after its last append, and when the producer ends. After that:
 //
 //   - The log accepts a batch with sequence 0 as new. So it must not forget a producer while a copy of its first batch
 //     may still be on an old connection ([window.mayEnd]).
 //   - The log refuses any other sequence with PRODUCER_UNKNOWN. This copy was not appended, and no later one will be.
 //     But an earlier copy may have been appended before the log forgot the producer. The time since it was sent proves
-//     nothing, because a log may forget at any time. The batch was certainly not appended if there was no other copy,
-//     or if the log has not grown since this producer's last append ([window.refuse]). Then its records can be sent
-//     again under another id.
+//     nothing, because any caller may end a producer. The batch was certainly not appended if there was no other
+//     copy, or if the log has not grown since this producer's last append ([window.refuse]). Then its records can be
+//     sent again under another id.
 type window struct {
 	maxBatches int
 

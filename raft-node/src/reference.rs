@@ -118,9 +118,7 @@ fn advice(kind: ErrorKind) -> &'static str {
             "check in the log what was appended, and continue with a new producer id"
         }
         ErrorKind::ProducerFenced => "stop: another instance of the producer has taken over",
-        ErrorKind::TooManyProducers => {
-            "share a producer between writers, or wait until idle ones expire"
-        }
+        ErrorKind::TooManyProducers => "nothing",
         ErrorKind::Trimmed => "read from `start_offset`",
         ErrorKind::OutOfRange => "read up to `next_offset`, or follow the log with `Tail`",
         ErrorKind::CrossGroup => "give the logs' names a common `{tag}`",
@@ -148,7 +146,8 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::AlreadyAcknowledged => "do nothing: an earlier attempt did both",
         ErrorKind::StorageFull => "trim or delete logs, or enlarge the disks; then append again",
         ErrorKind::QuotaExceeded => {
-            "trim or delete logs of this log's creator, or have the creator's limit raised"
+            "trim or delete logs of this log's creator, or have the creator's limit raised; \
+             producers and idempotency keys count until they expire"
         }
         ErrorKind::ReadOnly => {
             "write at the link's source; or wait for the restore, and run it again if it was interrupted"

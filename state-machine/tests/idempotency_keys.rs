@@ -18,7 +18,7 @@ use quorate_state_machine::{
     outcome::{Accepted, Refused},
     producers::{Search, Sweep, limited::MAX_PRODUCERS},
     read::Reader,
-    table::TableLimits,
+    table::Limits,
     types::*,
     view::{View, ViewError, Visit},
 };
@@ -64,7 +64,7 @@ fn keyed(key: u64) -> Append {
 }
 
 fn table() -> CreateLog {
-    CreateLog { table: Some(TableLimits::default()), ..create_log() }
+    CreateLog { table: Some(Limits::default()), ..create_log() }
 }
 
 fn with_clock(mut group: Group) -> Group {

@@ -40,7 +40,7 @@ impl Consumer {
             return Err(why.clone().with_effect(Effect::None));
         }
         match self.try_append(delivery, parts.clone()).await {
-            // A log forgets a producer after a quiet day, or earlier if it has too many.
+            // A log forgets a producer after a quiet day.
             Err(error) if error.kind() == ErrorKind::ProducerUnknown => {
                 for part in &parts {
                     self.producers.remove(&part.log);

@@ -35,7 +35,7 @@ pub enum ErrorKind {
     /// The log does not know the producer, and the sequence is above 0. Either the producer is new,
     /// or the log has forgotten it.
     ProducerUnknown,
-    /// The log remembers as many producers as it can. No supported release sends it.
+    /// No node sends this: a log remembers any number of producers.
     TooManyProducers,
     /// The offset was trimmed. [`Error::start_offset`](super::Error::start_offset) is the first one
     /// that can be read.

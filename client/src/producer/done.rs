@@ -1,5 +1,5 @@
 //! Ending producers, so that logs forget them at once. Otherwise a log remembers each of them for a
-//! day, and it can remember only a limited number.
+//! day, and charges it to a storage quota.
 //!
 //! A log may forget a producer only if all its appends are answered and no copy of the first one is
 //! still on its way: the log would append that copy again.

@@ -70,7 +70,7 @@ interface Sequence {
   sequence: number;
 }
 
-/** Sends atomic appends exactly once. It reuses producers, because a log remembers only a limited number of them. */
+/** Sends atomic appends exactly once. It reuses producers, because a log stores each of them for a day. */
 export class AtomicAppends {
   /** By log: the producers that no call is using, and whose next sequence is certain. */
   readonly #idle = new Map<string, Sequence[]>();

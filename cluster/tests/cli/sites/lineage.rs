@@ -180,10 +180,10 @@ fn a_mirror_gets_only_the_trimmed_keys_that_it_lacks() {
     let append = |site: &Site, key: u8| {
         let options =
             AppendOptions { producer: Some((ProducerId([key; 16]), 0)), ..Default::default() };
-        block_on(async { site.client().append_with("l", "x", &options).await.unwrap() })
+        block_on(async { site.client().append_with("l", ["x"], &options).await.unwrap() })
     };
     (0..4).for_each(|key| drop(append(&eu, key)));
-    eu.ok(&["log", "trim", "l", "--before", "3", "--yes"]);
+    eu.ok(&["log", "trim", "l", "--before", "3"]);
     us.mirror("dr", &eu, "l").stop();
     let incarnation = info(&eu, "l").incarnation;
     let keys = |next_offset, producers_until| -> Vec<u8> {

@@ -78,8 +78,8 @@ impl Own {
     }
 }
 
-/// The gateway's producers that no connection is using, by log. A log remembers only so many producers, so one for
-/// each short-lived connection would make it forget those of idempotent clients.
+/// The gateway's producers that no connection is using, by log. A log stores each producer for a day, so one for each
+/// short-lived connection would use up its owner's storage quota.
 #[derive(Default)]
 pub(super) struct Spares(Mutex<HashMap<Arc<str>, Vec<Own>>>);
 
