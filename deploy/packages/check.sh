@@ -202,6 +202,9 @@ refuses() {
   if render --set "$2" 2>"$work/log" || ! grep -qF "$1" "$work/log"; then die "the chart accepts $2"; fi
 }
 
+# The value that lets the nodes run without certificates.
+OPEN=settings.listen.plaintext=allow
+
 check_chart() {
   local variant
   # The first has everything that is optional.
@@ -216,15 +219,15 @@ check_chart() {
   render --set gateway=null,archive=null,mirror=null || die "the chart needs values that older releases lack"
   render --set gateway.enabled=true,gateway.requireToken=false,tls.secret=certificates
   ! grep -q -e --require-token "$manifest" || die "the chart ignores gateway.requireToken"
-  refuses 'needs tls.secret' gateway.enabled=true,gateway.requireToken=true
-  refuses 'either archive.url or archive.claim' archive.archiver.enabled=true
+  refuses 'needs tls.secret' "$OPEN,gateway.enabled=true,gateway.requireToken=true"
+  refuses 'either archive.url or archive.claim' "$OPEN,archive.archiver.enabled=true"
   refuses 'must begin with s3://' archive.reads.enabled=true,archive.url=/backup
   refuses 'needs archive.archiver.tokenSecret' 'archive.archiver.enabled=true,tls.administrators={ann}'
-  refuses 'needs tls.secret' archive.archiver.enabled=true,archive.archiver.tokenSecret=token
+  refuses 'needs tls.secret' "$OPEN,archive.archiver.enabled=true,archive.archiver.tokenSecret=token"
   local link='mirror.links[0].name=dr,mirror.links[0].fromSecret=eu'
-  refuses 'needs a name and a fromSecret' 'mirror.links[0].name=dr'
+  refuses 'needs a name and a fromSecret' "$OPEN,mirror.links[0].name=dr"
   refuses 'need mirror.tokenSecret' "$link,tls.administrators={ann}"
-  refuses 'needs tls.secret' "$link,mirror.tokenSecret=token"
+  refuses 'needs tls.secret' "$OPEN,$link,mirror.tokenSecret=token"
   render --set settings.upgrade.hold=true --set 'settings.auth.administrators={a,b}'
   { grep -q 'QUORATE_UPGRADE_HOLD, value: "true"' "$manifest" &&
     grep -q 'QUORATE_AUTH_ADMINISTRATORS, value: "a,b"' "$manifest"; } || die "the chart loses nested settings or lists"
@@ -252,10 +255,11 @@ check_image() {
   has_licences "$documents/quorate" || die "the image lacks licence texts"
   [[ -s $documents/libc6/copyright && -s $documents/libgcc-s1/copyright ]] || die "the image lacks Debian's licences"
   # A pod that has lost its volume would wait for ten minutes.
-  render --set "$all" --set 'settings.membership\.replace_after_s=2'
+  render --set "$all,$OPEN" --set 'settings.membership\.replace_after_s=2'
   with_image pods.py open "$manifest"
   good "container image, as the chart runs it"
-  render --set "$all" --set 'tls.secret=certificates,tls.administrators={ann},archive.archiver.tokenSecret=archiver-token'
+  render --set "$all" --set 'tls.secret=certificates,tls.administrators={ann},archive.archiver.tokenSecret=archiver-token' \
+    --set 'gateway.extraArgs={--allow-plaintext-tokens}'
   with_image pods.py secured "$manifest"
   good "container image, as the chart runs it with TLS"
   with_image compose.py "$work/tarball/compose/compose.yaml"

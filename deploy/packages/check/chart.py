@@ -15,7 +15,7 @@ from typing import Any
 
 import chart_access
 import yaml
-from rendering import KAFKA, SECURED, Chart, Document, Manifest, container, pods, variables
+from rendering import KAFKA, OPEN, SECURED, Chart, Document, Manifest, container, pods, variables
 
 HERE = pathlib.Path(__file__).parent
 RELEASED = HERE.parent / "helm" / "released"
@@ -116,10 +116,11 @@ def check_upgrade_from_release(chart: Chart, release: str, work: pathlib.Path) -
     for key, fields in yaml.safe_load((RELEASED / f"{release}-immutable.yaml").read_text()).items():
         assert {field: manifest[key]["spec"].get(field) for field in fields} == fields, key
     assert variables(pods(manifest)["quorate"])["QUORATE_AUTH_ADMINISTRATORS"] == "ann,bob"
-    new_parts = f"{KAFKA},gateway.enabled=true,admin.enabled=true,zones.enabled=true,podMonitor.enabled=true"
+    new_parts = f"{OPEN},{KAFKA},gateway.enabled=true,admin.enabled=true,zones.enabled=true,podMonitor.enabled=true"
     balanced = f"{chart_access.CLOSED},{chart_access.BALANCED}"
-    for options in ((), values, ("--set", new_parts), ("--set", balanced), EVERYTHING):
+    for options in (("--set", OPEN), values, ("--set", new_parts), ("--set", balanced), EVERYTHING):
         assert reusing.render(*options) == chart.render(*options), f"a default depends on --reuse-values: {options}"
+    reusing.refuses(OPEN, f"{KAFKA},gateway.enabled=true", "--is-upgrade")
 
 
 def check_hook(chart: Chart) -> None:
@@ -128,7 +129,8 @@ def check_hook(chart: Chart) -> None:
     pod = job["spec"]["template"]
     pages = ",".join(f"https://quorate-{ordinal}.quorate.default.svc:7301" for ordinal in range(3))
     keep = "--keep=quorate-0,quorate-1,quorate-2,quorate-3"
-    assert container(pod)["args"] == [f"--status-pages={pages}", keep, "--first=quorate-3", "--wait=60s"]
+    expected = [f"--status-pages={pages}", keep, "--first=quorate-3", "--plaintext-is-set", "--wait=60s"]
+    assert container(pod)["args"] == expected
     assert list(variables(pod)) == ["QUORATE_CA"]
 
     def arguments(values: str) -> str:
@@ -141,7 +143,7 @@ def check_hook(chart: Chart) -> None:
 
 
 def check_addresses(chart: Chart) -> None:
-    inside = chart.render("--set", KAFKA)
+    inside = chart.render("--set", f"{OPEN},{KAFKA}")
     arguments = container(pods(inside)["quorate-kafka"])["args"]
     governing = inside["StatefulSet/quorate-kafka"]["spec"]["serviceName"]
     assert f"--advertise=$(POD_NAME).{governing}.default.svc:9092" in arguments
@@ -206,15 +208,15 @@ def check_refusals(chart: Chart) -> None:
     chart.refuses("maxUnavailable", "updateStrategy.rollingUpdate.maxUnavailable=2")
     chart.refuses("finds its pods by", r"podLabels.app\.kubernetes\.io/name=other")
     chart.refuses("needs gateway.kafka.tokenSecret", f"{KAFKA},{SECURED}")
-    chart.refuses("needs tls.secret", f"{KAFKA},gateway.kafka.tokenSecret=token")
+    chart.refuses("needs tls.secret", f"{OPEN},{KAFKA},gateway.kafka.tokenSecret=token")
     chart.refuses("needs admin.certificateSecret", f"admin.enabled=true,{SECURED}")
-    chart.refuses("needs tls.secret", "admin.enabled=true,admin.certificateSecret=ann")
+    chart.refuses("needs tls.secret", f"{OPEN},admin.enabled=true,admin.certificateSecret=ann")
     chart.refuses("one zone", "zones.enabled=true,settings.zone=a")
     chart.refuses("zones.podLabel", "zones.enabled=true", "--kube-version", "1.34.0")
     chart.render("--set", "zones.enabled=true,zones.podLabel=zone", "--kube-version", "1.25.0")
     chart.refuses("either credentialsSecret or", "archive.archiver.instanceCredentials=true", *EVERYTHING)
     for external in ("external", "gateway.kafka.external"):
-        balanced = f"{KAFKA},{external}.serviceType=LoadBalancer"
+        balanced = f"{OPEN},{KAFKA},{external}.serviceType=LoadBalancer"
         chart.refuses(f"needs {external}.domain", balanced)
         chart.refuses("to anybody", f"{balanced},{external}.domain=example.com")
         chart.render("--set", f"{balanced},{external}.domain=example.com,{external}.sourceRanges={{10.0.0.0/8}}")

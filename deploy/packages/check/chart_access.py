@@ -1,18 +1,22 @@
-"""The part of chart.py that concerns the ways in: logins, Kafka's external listener, and the HTTP gateway's TLS."""
+"""The part of chart.py that concerns the ways in: certificates, logins, Kafka's external listener, and HTTPS."""
 
 import json
 
-from rendering import KAFKA, SECURED, Chart, Document, Manifest, container, pods, variables
+from rendering import KAFKA, OPEN, SECURED, Chart, Document, Manifest, container, pods, variables
 
 TRUSTING = f"{SECURED},logins.kubernetesIssuer=https://issuer.example.com"
+KAFKA_WITH_TLS = f"{KAFKA},gateway.kafka.certificateSecret=inside"
+OPEN_KAFKA = f"{OPEN},{KAFKA}"
 LISTENER = "gateway.kafka.externalListener"
 # Only clients that log in over TLS can use these Kafka gateways from outside.
-CLOSED = f"{TRUSTING},{KAFKA},gateway.kafka.serviceAccountLogin=true,{LISTENER}.certificateSecret=outside"
+CLOSED = f"{TRUSTING},{KAFKA_WITH_TLS},gateway.kafka.serviceAccountLogin=true,{LISTENER}.certificateSecret=outside"
 BALANCED = f"{LISTENER}.serviceType=LoadBalancer,{LISTENER}.domain=example.com"
 NODE_PORTS = f"{LISTENER}.serviceType=NodePort,{LISTENER}.host=machines.example.com"
 
 
 def check(chart: Chart) -> None:
+    _check_defaults(chart)
+    _check_tokens_need_tls(chart)
     _check_issuers(chart)
     _check_services_log_in(chart)
     _check_load_balancers(chart)
@@ -27,6 +31,34 @@ def _volume(pod: Document, name: str) -> Document:
     return found
 
 
+def _check_defaults(chart: Chart) -> None:
+    """An installation is secured, and a release is open only if its values say so."""
+    manifest = chart.render()
+    node = pods(manifest)["quorate"]
+    assert variables(node)["QUORATE_LISTEN_PLAINTEXT"] == "forbid"
+    assert variables(node)["QUORATE_AUTH_ADMINISTRATORS"] == "admin"
+    for pod, volume, keys in (
+        (node, "tls", {"ca.crt", "tls.crt", "tls.key"}),
+        (pods(manifest)["quorate-admin"], "admin", {"tls.crt", "tls.key"}),
+    ):
+        secret = manifest[f"Secret/{_volume(pod, volume)['secret']['secretName']}"]
+        assert set(secret["data"]) == keys
+        assert secret["immutable"]
+    chart.refuses("external.domain needs tls.secret", "external.domain=example.com")
+
+    chart.refuses(OPEN, "replicas=3", "--is-upgrade")
+    for values, plaintext in ((OPEN, "allow"), (SECURED, "forbid"), (f"{SECURED},{OPEN}", "allow")):
+        upgraded = chart.render("--set", values, "--is-upgrade")
+        assert variables(pods(upgraded)["quorate"])["QUORATE_LISTEN_PLAINTEXT"] == plaintext
+        assert not any(key.startswith("Secret/") or key == "Deployment/quorate-admin" for key in upgraded)
+
+
+def _check_tokens_need_tls(chart: Chart) -> None:
+    for path, enabled in (("gateway", "gateway.enabled=true"), ("gateway.kafka", f"{KAFKA},gateway.kafka.tokenSecret=t")):
+        chart.refuses(f"set {path}.certificateSecret", f"{SECURED},{enabled}")
+        chart.render("--set", f"{SECURED},{enabled},{path}.extraArgs={{--allow-plaintext-tokens}}")
+
+
 def _check_issuers(chart: Chart) -> None:
     assert "QUORATE_AUTH_ISSUERS" not in variables(pods(chart.render("--set", SECURED))["quorate"])
     issuer = {"name": "corp", "url": "https://a.example", "claims": ['a"b'], "caSecret": "corp", "clockSkewSeconds": 0}
@@ -39,7 +71,7 @@ def _check_issuers(chart: Chart) -> None:
         'clock_skew_s = 0, name = "corp", url = "https://a.example" }]'
     )
     assert _volume(node, "issuer-0")["secret"]["secretName"] == "corp"
-    chart.refuses("need tls.secret", "logins.kubernetesIssuer=https://issuer.example.com")
+    chart.refuses("need tls.secret", f"{OPEN},logins.kubernetesIssuer=https://issuer.example.com")
     chart.refuses("would replace the issuers", f"{TRUSTING},settings.auth.issuers=[]")
     chart.refuses("have the name k8s", f"{TRUSTING},logins.issuers[0].name=k8s,logins.issuers[0].url=https://a.example")
     chart.refuses("url", f"{SECURED},logins.issuers[0].name=corp")
@@ -53,7 +85,7 @@ def _check_issuers(chart: Chart) -> None:
 
 def _check_services_log_in(chart: Chart) -> None:
     for path, workload, account, enabled in (
-        ("gateway.kafka", "quorate-kafka", "quorate-kafka", KAFKA),
+        ("gateway.kafka", "quorate-kafka", "quorate-kafka", KAFKA_WITH_TLS),
         ("archive.archiver", "quorate-archiver", "quorate-archiver", "archive.archiver.enabled=true,archive.claim=a"),
         ("mirror", "quorate-mirror-dr", "quorate-mirror", "mirror.links[0].name=dr,mirror.links[0].fromSecret=eu"),
     ):
@@ -120,13 +152,14 @@ def _check_listener_security(chart: Chart) -> None:
     assert _listener(manifest)["login"] == "required", "the outside is as open as the inside"
     assert _volume(pods(manifest)["quorate-kafka"], "external")["secret"]["secretName"] == "outside"
     chart.refuses("to anybody", f"{open_inside},{LISTENER}.login=optional")
-    chart.refuses("to anybody", f"{KAFKA},{BALANCED}")
-    chart.render("--set", f"{KAFKA},{BALANCED},{LISTENER}.sourceRanges={{10.0.0.0/8}}")
-    chart.refuses("to anybody", f"{KAFKA},{NODE_PORTS}")
-    assert _listener(chart.render("--set", f"{KAFKA},{NODE_PORTS},{LISTENER}.login=optional"))["login"] == "optional"
+    chart.refuses("to anybody", f"{OPEN_KAFKA},{BALANCED}")
+    chart.render("--set", f"{OPEN_KAFKA},{BALANCED},{LISTENER}.sourceRanges={{10.0.0.0/8}}")
+    chart.refuses("to anybody", f"{OPEN_KAFKA},{NODE_PORTS}")
+    accepted = chart.render("--set", f"{OPEN_KAFKA},{NODE_PORTS},{LISTENER}.login=optional")
+    assert _listener(accepted)["login"] == "optional"
     chart.refuses("more open than", f"{CLOSED},{NODE_PORTS},{LISTENER}.login=optional")
-    chart.refuses("only over TLS", f"{CLOSED},{BALANCED},{LISTENER}.certificateSecret=")
-    chart.refuses("login needs tls.secret", f"{KAFKA},{BALANCED},{LISTENER}.login=certificate")
+    chart.refuses("only over TLS", f"{open_inside},gateway.kafka.certificateSecret=,{LISTENER}.certificateSecret=")
+    chart.refuses("login needs tls.secret", f"{OPEN_KAFKA},{BALANCED},{LISTENER}.login=certificate")
 
 
 def _check_https(chart: Chart) -> None:
@@ -138,4 +171,4 @@ def _check_https(chart: Chart) -> None:
     assert "--allow-origin=https://quorate-gateway.default.svc:7180" in arguments
     assert _volume(pod, "http-ca")["secret"]["secretName"] == "authority"
     assert [port["name"] for port in manifest["Service/quorate-gateway"]["spec"]["ports"]] == ["https"]
-    chart.refuses("needs gateway.certificateSecret", "gateway.enabled=true,gateway.caSecret=authority")
+    chart.refuses("needs gateway.certificateSecret", f"{OPEN},gateway.enabled=true,gateway.caSecret=authority")

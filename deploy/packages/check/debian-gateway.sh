@@ -34,12 +34,13 @@ for key in /etc/quorate/{ca,node,client-root}.key; do
   ! reads_as "$(gateway_pid)" "$key" || fail "the gateway can read $key"
 done
 
-step "without --require-token it lends nothing, or the token that it was given"
+step "it lends the token that it was given only with --share-credentials"
 sed -i '/^QUORATE_GATEWAY_OPTIONS=/s/ --require-token//' "$settings"
-restart_gateway
-apply appends 401
 install -m 600 /dev/stdin /etc/quorate/gateway.token <<<"$token"
 sed -i 's/^#QUORATE_TOKEN_FILE=/QUORATE_TOKEN_FILE=/' "$settings"
+restart_gateway
+apply appends 401
+sed -i '/^QUORATE_GATEWAY_OPTIONS=/s/"$/ --share-credentials"/' "$settings"
 restart_gateway
 apply appends 200
 [[ $(quorate read web) == $'a line\na line' ]] || fail "wrong records: $(quorate read web)"

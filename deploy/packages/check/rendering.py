@@ -10,6 +10,7 @@ Document = dict[str, Any]
 # By KIND/NAME.
 Manifest = dict[str, Document]
 
+OPEN = "settings.listen.plaintext=allow"
 KAFKA = "gateway.kafka.enabled=true"
 SECURED = "tls.secret=certificates,tls.administrators={ann}"
 

@@ -13,7 +13,7 @@ from containers import network
 
 from .platform import Kubernetes, kubernetes
 from .release import ADMIN_VALUES, Release
-from .scenario import Scenario
+from .scenario import PLAINTEXT_TOKENS, Scenario
 from .steps import applications, manifests, nodes, services, upgrades
 
 STEPS: dict[str, Callable[[Scenario], None]] = {
@@ -55,7 +55,7 @@ def run_steps(cluster: Kubernetes, options: argparse.Namespace) -> None:
         title("upgrade")
         upgrades.from_last_release(scenario)
     else:
-        scenario.install(ADMIN_VALUES, options.chart)
+        scenario.install(ADMIN_VALUES | {"gateway": PLAINTEXT_TOKENS}, options.chart)
     scenario.add_kafka()
     scenario.check_health()
     for name, step in STEPS.items():

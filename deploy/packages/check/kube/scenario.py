@@ -12,6 +12,10 @@ from .release import NAME, Release
 KAFKA_RULES = ("--allow=read,append,create,fence,trim,configure,delete:_kafka/*", "--allow=observe", "--allow=view:*")
 
 
+# The load over HTTP sends its token without TLS.
+PLAINTEXT_TOKENS = {"extraArgs": ["--allow-plaintext-tokens"]}
+
+
 class Scenario:
     def __init__(self, kubernetes: Kubernetes, chart: pathlib.Path) -> None:
         self.kubernetes = kubernetes
@@ -23,9 +27,9 @@ class Scenario:
         self.may_exit: set[str] = set()
 
     def install(self, values: Document, chart: pathlib.Path) -> None:
-        """Uses only what the chart of the last release has too."""
+        """Apart from `values`, it uses only what the last release has too."""
         release = self.release
-        release.install({"gateway": {"enabled": True}} | values, chart)
+        release.install(values | {"gateway": {"enabled": True} | values.get("gateway", {})}, chart)
         run(*release.client("access", "add", PRINCIPAL, f"--allow=append:{HttpWriter.LOG}"))
         self._load_token = run(*release.client("access", "token", PRINCIPAL)).strip()
         self.writers += [SdkWriter(release), HttpWriter(release, self._load_token)]

@@ -17,14 +17,17 @@ image:
 settings: {}
 
 tls:
-  # A secret with tls.crt, tls.key and ca.crt, as cert-manager makes them. Without it, everybody who reaches the
-  # ports can read, append, and add nodes. The certificate has to be for servers and clients, and for the names
-  # *.RELEASE.NAMESPACE.svc, where RELEASE is the name of the installed chart, and for *.DOMAIN with external.domain.
+  # A secret with tls.crt, tls.key and ca.crt, as cert-manager makes them. The certificate has to be for servers and
+  # clients, and for the names *.RELEASE.NAMESPACE.svc, where RELEASE is the name of the installed chart, and for
+  # *.DOMAIN with external.domain.
+  # If empty, the installation makes certificates for the nodes and an administrator. With the setting
+  # listen.plaintext: allow, it makes none, and everybody who reaches the ports can read, append, and add nodes.
   secret: ""
-  # The principals that may do everything in a new cluster: names of client certificates.
+  # The principals that may do everything in a new cluster: names of client certificates. If empty, `admin` with
+  # the chart's own certificates, and otherwise the cluster has no principals.
   administrators: []
 
-# Identity providers whose JWTs the nodes accept in place of tokens. They need tls.secret. A JWT allows nothing until
+# Identity providers whose JWTs the nodes accept in place of tokens. They need TLS. A JWT allows nothing until
 # an administrator gives its subject to a principal, with `quorate access add NAME --login`.
 logins:
   # Trusts the service accounts of this Kubernetes cluster, under the name k8s. Set it to the field `issuer` of
@@ -112,7 +115,8 @@ extraVolumeMounts: []
 
 # A pod in which `quorate` acts as an administrator: kubectl exec deployment/RELEASE-admin -- quorate status
 admin:
-  enabled: false
+  # If null, there is one when the chart makes the certificates, and it has the administrator's.
+  enabled: null
   # A secret with tls.crt and tls.key: a client certificate whose common name is one of tls.administrators.
   certificateSecret: ""
   # Or a secret with the key `token`.
@@ -132,7 +136,8 @@ podMonitor:
 gateway:
   enabled: false
   replicas: 2
-  # Whether callers without a token are refused. If null, they are when tls.secret is set; tokens need TLS.
+  # Whether callers without a token are refused. If null, they are when the nodes have TLS. The gateway then needs
+  # certificateSecret, or --allow-plaintext-tokens in extraArgs.
   requireToken: null
   # A secret with tls.crt, tls.key and ca.crt, with which the gateway and its console serve HTTPS instead of HTTP. The
   # certificate has to be for RELEASE-gateway.NAMESPACE.svc, and for any other name that callers use.
@@ -162,8 +167,8 @@ gateway:
     # Or log in with the pods' service account; see `logins`. Unless serviceAccount.name is set, the chart creates the
     # account RELEASE-kafka.
     serviceAccountLogin: false
-    # Whether clients must authenticate. If null, they must when tls.secret is set. With false, anybody who reaches the
-    # port acts with the gateway's token.
+    # Whether clients must authenticate. If null, they must when the nodes have TLS, which needs certificateSecret. With
+    # false, anybody who reaches the port acts with the gateway's token.
     requireToken: null
     # A secret with tls.crt, tls.key and ca.crt, for TLS to clients. The certificate has to be for the names
     # RELEASE-kafka.NAMESPACE.svc and *.RELEASE-kafka-brokers.NAMESPACE.svc, or for *.DOMAIN with external.domain.
@@ -188,7 +193,7 @@ gateway:
       annotations: {}
       sourceRanges: []
       # `required`: a token or a client certificate. `certificate`: only a client certificate. `optional`: anybody who
-      # reaches the port acts as the gateway. If empty, it is required when tls.secret is set.
+      # reaches the port acts as the gateway. If empty, it is required when the nodes have TLS.
       login: ""
       # As above, for *.DOMAIN or the host. If empty, this listener uses the certificate above, which then needs those
       # names too.

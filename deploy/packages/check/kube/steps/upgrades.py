@@ -6,13 +6,14 @@ from containers import run
 from pod import Document
 
 from ..release import ADMIN_VALUES, NAME, Release, eventually
-from ..scenario import Scenario
+from ..scenario import PLAINTEXT_TOKENS, Scenario
 
 
 def from_last_release(scenario: Scenario) -> None:
     release = scenario.release
     before = _versions(release)
-    release.upgrade("all pods run this release, with the values of the last", ADMIN_VALUES)
+    values = ADMIN_VALUES | {"gateway": PLAINTEXT_TOKENS}
+    release.upgrade("all pods run this release, with the values of the last", values)
     this_version = run("quorate", "--version").split()[1]
     assert this_version not in before, f"the nodes had version {this_version} before the upgrade"
     assert _versions(release) == {this_version}

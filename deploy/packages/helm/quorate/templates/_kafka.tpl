@@ -11,7 +11,7 @@
 {{- /* Not empty if clients must authenticate. */ -}}
 {{- define "quorate.kafka.requiresToken" -}}
 {{- $given := .Values.gateway.kafka.requireToken -}}
-{{- if ternary .Values.tls.secret $given (kindIs "invalid" $given) }}true{{ end -}}
+{{- if ternary (include "quorate.tls.secret" .) $given (kindIs "invalid" $given) }}true{{ end -}}
 {{- end -}}
 
 {{- /* The variables that a gateway's addresses contain, in the form of "quorate.client". */ -}}

@@ -4,7 +4,7 @@
 {{- define "quorate.listener" -}}
 {{- $given := .Values.gateway.kafka.externalListener | default dict -}}
 {{- if $given.serviceType -}}
-{{- $login := ternary "optional" "required" (empty .Values.tls.secret) -}}
+{{- $login := ternary "optional" "required" (empty (include "quorate.tls.secret" .)) -}}
 {{- merge (deepCopy $given) (dict "port" 9094 "firstNodePort" 30010 "login" $login) | toYaml -}}
 {{- end -}}
 {{- end -}}
@@ -65,12 +65,12 @@
 {{- if include "quorate.kafka.requiresToken" . -}}
 {{- fail "the external listener can't be more open than the internal one: remove gateway.kafka.externalListener.login, or set gateway.kafka.requireToken to false" -}}
 {{- end -}}
-{{- else if not .Values.tls.secret -}}
+{{- else if not (include "quorate.tls.secret" .) -}}
 {{- fail "gateway.kafka.externalListener.login needs tls.secret: the gateway sends no credentials to the nodes in plaintext" -}}
 {{- else if not (or $listener.certificateSecret $kafka.certificateSecret) -}}
 {{- fail "clients outside Kubernetes log in only over TLS: set gateway.kafka.externalListener.certificateSecret" -}}
 {{- end -}}
-{{- if or (eq $listener.login "optional") (not .Values.tls.administrators) -}}
+{{- if or (eq $listener.login "optional") (not (include "quorate.tls.administrators" .)) -}}
 {{- if and (eq $listener.serviceType "LoadBalancer") (not $listener.sourceRanges) -}}
 {{- fail "load balancers would open Kafka to anybody: set tls.administrators and require a login, or set gateway.kafka.externalListener.sourceRanges" -}}
 {{- end -}}

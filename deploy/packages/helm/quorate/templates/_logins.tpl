@@ -16,7 +16,7 @@
 {{- define "quorate.logins" -}}
 {{- $logins := .Values.logins | default dict -}}
 {{- if or $logins.kubernetesIssuer $logins.issuers -}}
-{{- if not .Values.tls.secret -}}
+{{- if not (include "quorate.tls.secret" .) -}}
 {{- fail "logins need tls.secret: clients send no token in plaintext" -}}
 {{- end -}}
 {{- if include "quorate.node.setting" (dict "root" . "variable" "QUORATE_AUTH_ISSUERS") -}}

@@ -14,27 +14,27 @@ env:
   {{- range (include "quorate.zone" . | fromYaml).env }}
   - {{ toJson . }}
   {{- end }}
-  {{- if .Values.tls.secret }}
+  {{- if include "quorate.tls.secret" . }}
   - { name: QUORATE_TLS_CERTIFICATE, value: /etc/quorate/tls/tls.crt }
   - { name: QUORATE_TLS_KEY, value: /etc/quorate/tls/tls.key }
   - { name: QUORATE_TLS_CA, value: /etc/quorate/tls/ca.crt }
   - { name: QUORATE_LISTEN_PLAINTEXT, value: forbid }
   {{- end }}
-  {{- with .Values.tls.administrators }}
-  - { name: QUORATE_AUTH_ADMINISTRATORS, value: {{ join "," . | quote }} }
+  {{- with include "quorate.tls.administrators" . }}
+  - { name: QUORATE_AUTH_ADMINISTRATORS, value: {{ quote . }} }
   {{- end }}
   # For the command line: kubectl exec POD -- quorate status
   - { name: QUORATE_ENDPOINTS, valueFrom: { configMapKeyRef: { name: {{ $addresses }}, key: first-endpoints } } }
-  {{- if .Values.tls.secret }}
+  {{- if include "quorate.tls.secret" . }}
   - { name: QUORATE_CA, value: /etc/quorate/tls/ca.crt }
   {{- end }}
 mounts:
   - { name: data, mountPath: /var/lib/quorate }
-  {{- if .Values.tls.secret }}
+  {{- if include "quorate.tls.secret" . }}
   - { name: tls, mountPath: /etc/quorate/tls, readOnly: true }
   {{- end }}
 volumes:
-  {{- with .Values.tls.secret }}
+  {{- with include "quorate.tls.secret" . }}
   - { name: tls, secret: { secretName: {{ quote . }}, defaultMode: 0440 } }
   {{- end }}
 {{- end -}}

@@ -131,7 +131,7 @@ What a pod of the program `quorate` needs to find and trust the nodes, and to au
 A secret is always mounted as a folder, because Kubernetes never updates a file that is mounted with `subPath`.
 */ -}}
 {{- define "quorate.client" -}}
-{{- $tls := .root.Values.tls.secret -}}
+{{- $tls := include "quorate.tls.secret" .root -}}
 {{- $hasToken := or (.own).tokenSecret (.own).serviceAccountLogin -}}
 env:
   {{- with .endpoints }}

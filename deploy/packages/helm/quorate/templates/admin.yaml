@@ -14,13 +14,16 @@ volumes:
 {{- end -}}
 {{- end -}}
 
-{{- $admin := .Values.admin | default dict -}}
-{{- if $admin.enabled -}}
+{{- if include "quorate.admin.isEnabled" . -}}
+{{- $admin := deepCopy (.Values.admin | default dict) -}}
+{{- if and (include "quorate.tls.isGenerated" .) (not (or $admin.certificateSecret $admin.tokenSecret)) -}}
+{{- $_ := set $admin "certificateSecret" (include "quorate.tls.generatedAdminSecret" .) -}}
+{{- end -}}
 {{- $credentials := or $admin.certificateSecret $admin.tokenSecret -}}
-{{- if and .Values.tls.administrators (not $credentials) -}}
+{{- if and (include "quorate.tls.administrators" .) (not $credentials) -}}
 {{- fail "with tls.administrators, the admin pod needs admin.certificateSecret or admin.tokenSecret" -}}
 {{- end -}}
-{{- if and $credentials (not .Values.tls.secret) -}}
+{{- if and $credentials (not (include "quorate.tls.secret" .)) -}}
 {{- fail "the admin pod needs tls.secret to use a certificate or a token" -}}
 {{- end -}}
 {{- $name := printf "%s-admin" (include "quorate.name" .) -}}

@@ -2,10 +2,10 @@
 {{- $archiver := (.Values.archive).archiver | default dict -}}
 {{- if $archiver.enabled -}}
 {{- include "quorate.logins.checkService" (dict "root" . "own" $archiver "path" "archive.archiver") -}}
-{{- if and .Values.tls.administrators (not (or $archiver.tokenSecret $archiver.serviceAccountLogin)) -}}
+{{- if and (include "quorate.tls.administrators" .) (not (or $archiver.tokenSecret $archiver.serviceAccountLogin)) -}}
 {{- fail "with tls.administrators, the archiver needs archive.archiver.tokenSecret or serviceAccountLogin" -}}
 {{- end -}}
-{{- if and $archiver.tokenSecret (not .Values.tls.secret) -}}
+{{- if and $archiver.tokenSecret (not (include "quorate.tls.secret" .)) -}}
 {{- fail "archive.archiver.tokenSecret needs tls.secret: the archiver sends no token in plaintext" -}}
 {{- end -}}
 {{- $name := printf "%s-archiver" (include "quorate.name" .) -}}

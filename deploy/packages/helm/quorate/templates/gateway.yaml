@@ -4,10 +4,11 @@
 {{- $name := include "quorate.gateway.name" . -}}
 {{- $selector := include "quorate.gateway.selector" . -}}
 {{- $workload := dict "root" . "own" $gateway "name" $name "selector" $selector -}}
-{{- $requireToken := ternary .Values.tls.secret $gateway.requireToken (kindIs "invalid" $gateway.requireToken) -}}
-{{- if and $requireToken (not .Values.tls.secret) -}}
+{{- $requireToken := ternary (include "quorate.tls.secret" .) $gateway.requireToken (kindIs "invalid" $gateway.requireToken) -}}
+{{- if and $requireToken (not (include "quorate.tls.secret" .)) -}}
 {{- fail "gateway.requireToken needs tls.secret: the gateway sends no token to the nodes in plaintext" -}}
 {{- end -}}
+{{- if $requireToken }}{{ include "quorate.tls.checkGateway" (dict "own" $gateway "path" "gateway") }}{{ end -}}
 {{- $stopDelay := include "quorate.orDefault" (dict "value" $gateway.stopDelaySeconds "default" 5) | int -}}
 {{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints") -}}
 {{- if and $gateway.caSecret (not $gateway.certificateSecret) -}}

@@ -20,7 +20,7 @@ spec:
 {{- if not $external.domain }}
 {{- fail "gateway.kafka.external.serviceType needs gateway.kafka.external.domain: clients call each gateway by name" }}
 {{- end }}
-{{- $isClosed := and .Values.tls.administrators $kafka.certificateSecret (include "quorate.kafka.requiresToken" .) }}
+{{- $isClosed := and (include "quorate.tls.administrators" .) $kafka.certificateSecret (include "quorate.kafka.requiresToken" .) }}
 {{- if and (eq $external.serviceType "LoadBalancer") (not $isClosed) (not $external.sourceRanges) }}
 {{- fail "load balancers would open Kafka to anybody: set tls.administrators and gateway.kafka.certificateSecret and require tokens, or set gateway.kafka.external.sourceRanges" }}
 {{- end }}

@@ -8,12 +8,13 @@
 {{- $requireToken := include "quorate.kafka.requiresToken" . -}}
 {{- include "quorate.logins.checkService" (dict "root" . "own" $kafka "path" "gateway.kafka") -}}
 {{- $hasToken := or $kafka.tokenSecret $kafka.serviceAccountLogin -}}
-{{- if and .Values.tls.administrators (not $hasToken) -}}
+{{- if and (include "quorate.tls.administrators" .) (not $hasToken) -}}
 {{- fail "with tls.administrators, the Kafka gateway needs gateway.kafka.tokenSecret or serviceAccountLogin" -}}
 {{- end -}}
-{{- if and (or $hasToken $requireToken) (not .Values.tls.secret) -}}
+{{- if and (or $hasToken $requireToken) (not (include "quorate.tls.secret" .)) -}}
 {{- fail "gateway.kafka needs tls.secret for tokens: it sends no token to the nodes in plaintext" -}}
 {{- end -}}
+{{- if $requireToken }}{{ include "quorate.tls.checkGateway" (dict "own" $kafka "path" "gateway.kafka") }}{{ end -}}
 {{- $stopDelay := include "quorate.orDefault" (dict "value" $kafka.stopDelaySeconds "default" 5) | int -}}
 {{- $client := include "quorate.client" (dict "root" . "endpoints" "endpoints" "own" $kafka) -}}
 {{- include "quorate.listener.check" . -}}

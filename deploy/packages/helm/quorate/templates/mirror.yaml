@@ -9,10 +9,10 @@
 {{- fail "each of mirror.links needs a name and a fromSecret" -}}
 {{- end -}}
 {{- include "quorate.logins.checkService" (dict "root" $ "own" $mirror "path" "mirror") -}}
-{{- if and $.Values.tls.administrators (not (or $mirror.tokenSecret $mirror.serviceAccountLogin)) -}}
+{{- if and (include "quorate.tls.administrators" $) (not (or $mirror.tokenSecret $mirror.serviceAccountLogin)) -}}
 {{- fail "with tls.administrators, mirrors need mirror.tokenSecret or serviceAccountLogin" -}}
 {{- end -}}
-{{- if and $mirror.tokenSecret (not $.Values.tls.secret) -}}
+{{- if and $mirror.tokenSecret (not (include "quorate.tls.secret" $)) -}}
 {{- fail "mirror.tokenSecret needs tls.secret: a mirror sends no token in plaintext" -}}
 {{- end -}}
 {{- /* Kubernetes allows fewer characters in names than Quorate does. */ -}}

@@ -30,10 +30,10 @@ spec:
     matchLabels: {{- include "quorate.selector" . | nindent 6 }}
   podMetricsEndpoints:
     - port: http
-      {{- if .Values.tls.secret }}
+      {{- if include "quorate.tls.secret" . }}
       scheme: https
       tlsConfig:
-        ca: { secret: { name: {{ quote .Values.tls.secret }}, key: ca.crt } }
+        ca: { secret: { name: {{ quote (include "quorate.tls.secret" .) }}, key: ca.crt } }
         # Prometheus calls a pod's IP address. All nodes have the same certificate.
         serverName: {{ include "quorate.name" . }}-0.{{ include "quorate.domain" . }}
       {{- end }}

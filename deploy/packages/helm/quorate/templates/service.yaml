@@ -17,7 +17,7 @@ spec:
 {{- if not $external.domain }}
 {{- fail "external.serviceType needs external.domain: callers are redirected to the nodes by name" }}
 {{- end }}
-{{- $isClosed := and .Values.tls.secret .Values.tls.administrators }}
+{{- $isClosed := and (include "quorate.tls.secret" .) (include "quorate.tls.administrators" .) }}
 {{- if and (eq $external.serviceType "LoadBalancer") (not $isClosed) (not $external.sourceRanges) }}
 {{- fail "load balancers would open the nodes to anybody: set tls.secret and tls.administrators, or external.sourceRanges" }}
 {{- end }}

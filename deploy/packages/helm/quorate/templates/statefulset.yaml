@@ -1,7 +1,7 @@
 {{- $name := include "quorate.name" . -}}
 {{- $selector := include "quorate.selector" . -}}
 {{- $workload := dict "root" . "own" .Values "name" $name "selector" $selector -}}
-{{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.secret)) -}}
+{{- $scheme := ternary "HTTPS" "HTTP" (not (empty (include "quorate.tls.secret" .))) -}}
 {{- $parts := list (include "quorate.node" .) (include "quorate.logins" .) -}}
 {{- if ((.Values.archive).reads).enabled -}}
 {{- $arguments := dict "archive" .Values.archive "user" .Values.archive.reads "writes" false -}}

@@ -12,9 +12,8 @@
 {{- $workload := dict "root" . "own" $own "name" $name "selector" $selector -}}
 {{- /* The upgrade that gives the nodes their certificates has to allow plaintext, and finds nodes without TLS. */ -}}
 {{- $schemes := list "http://" -}}
-{{- if .Values.tls.secret -}}
-{{- $plaintext := include "quorate.node.setting" (dict "root" . "variable" "QUORATE_LISTEN_PLAINTEXT") -}}
-{{- $schemes = ternary (list "https://" "http://") (list "https://") (eq $plaintext "allow") -}}
+{{- if include "quorate.tls.secret" . -}}
+{{- $schemes = ternary (list "https://") (list "https://" "http://") (empty (include "quorate.tls.allowsPlaintext" .)) -}}
 {{- end -}}
 {{- $pages := dict "root" . "count" (max 1 (min $replicas 3)) "suffix" (printf ".%s:7301" (include "quorate.domain" .)) -}}
 # Kubernetes replaces and removes pods even if that stops a group. Helm changes nothing unless this job succeeds.
@@ -53,6 +52,8 @@ spec:
             # A StatefulSet replaces its last pod first, and stops no other until that one is ready.
             - --first={{ include "quorate.name" . }}-{{ sub $replicas 1 }}
             {{- end }}
+            # The chart gives every node the setting listen.plaintext.
+            - --plaintext-is-set
             - --wait={{ $wait }}s
             {{- range $check.extraArgs }}
             - {{ quote . }}
