@@ -58,7 +58,7 @@ pub use self::{
     lock::LockArgs,
     log::{
         LogArgs, LogCommand, RetentionArgs, SetRetentionArgs, SetTableLimitsArgs, Switch,
-        TableLimit, TableLimitsArgs,
+        TableLimitsArgs,
     },
     member::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,

@@ -6,22 +6,18 @@ use std::{fmt::Display, str::FromStr, time::Duration};
 use axum::{
     body::Bytes,
     extract::Query,
-    http::{HeaderMap, HeaderValue, Uri, header},
+    http::{HeaderMap, Uri, header},
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use percent_encoding::percent_decode_str;
 use quorate_client::{Bookmark, Consistency, ErrorKind, Position};
-use quorate_kit::output::{moment, units};
-use quorate_units::moment::PLAUSIBLE_FROM_MS;
+use quorate_kit::output::units;
 
 use super::{
     names::{INCARNATION, OURS, POSITION},
     operations::{Names, Operation},
     problem::Problem,
 };
-
-/// The parameters that are durations.
-const DURATIONS: [&str; 5] = ["after", "max_staleness", "state_interval", "ttl", "wait"];
 
 /// What a request asks for, besides its body.
 pub struct Call {
@@ -85,20 +81,6 @@ impl Call {
         };
         let wrong = |why: E| Problem::invalid(format!("the parameter {name}={text}: {why}"));
         parse(text).map(Some).map_err(wrong)
-    }
-
-    /// What was assumed about parameters without a unit, for the header [`NOTE`](super::names::NOTE).
-    pub fn note(&self) -> Option<HeaderValue> {
-        let notes = self.query.iter().filter_map(|(name, text)| {
-            let warning = match name.as_str() {
-                "since" => since_warning(text),
-                name if DURATIONS.contains(&name) => quorate_units::duration::warning(text),
-                _ => None,
-            };
-            Some(format!("{name}: {}", warning?))
-        });
-        let note = notes.collect::<Vec<_>>().join(". ");
-        (!note.is_empty()).then(|| note.parse().expect("warnings have no control characters"))
     }
 
     /// A parameter that can be any bytes.
@@ -199,19 +181,6 @@ impl Call {
     }
 }
 
-fn since_warning(text: &str) -> Option<String> {
-    match number::<u64>(text) {
-        Ok(ms @ 1..PLAUSIBLE_FROM_MS) => Some(format!(
-            "{ms} has no unit, and is read as milliseconds since 1970; write @{ms} for Unix \
-             seconds, or an age such as 10m"
-        )),
-        Ok(_) => None,
-        Err(_) => quorate_units::moment::warning(text).or_else(|| {
-            Some(format!("it is read as {}", moment::parse_with_zone(text).ok()?.interpreted_as?))
-        }),
-    }
-}
-
 /// A whole number.
 pub fn number<T: FromStr>(text: &str) -> Result<T, &'static str> {
     // `+7` would parse.
@@ -265,7 +234,7 @@ pub fn newest(
 
 #[cfg(test)]
 mod tests {
-    use axum::http::HeaderName;
+    use axum::http::{HeaderName, HeaderValue};
 
     use super::{super::operations::*, *};
 
@@ -306,7 +275,6 @@ mod tests {
             ("?max_staleness=0", Consistency::linearizable()),
             ("?max_staleness=0ms", Consistency::linearizable()),
             ("?max_staleness=2s", Consistency::bounded(Duration::from_secs(2))),
-            ("?max_staleness=2", Consistency::bounded(Duration::from_secs(2))),
             ("?max_staleness=1m%2030s", Consistency::bounded(Duration::from_secs(90))),
             ("?max_staleness=any", Consistency::eventual()),
         ] {
@@ -314,6 +282,8 @@ mod tests {
         }
         let problem = of("/v1/logs/l/records?max_staleness=soon").unwrap_err().text();
         assert!(problem.contains("the parameter max_staleness=soon: "), "{problem}");
+        let problem = of("/v1/logs/l/records?max_staleness=2").unwrap_err().text();
+        assert!(problem.contains("2 has no unit"), "{problem}");
         let position = [("quorate-position", "0aff")];
         let call = call("GET", "/v1/logs/l?max_staleness=any", &position).unwrap();
         let want = Consistency::eventual().at_least("0aff".parse().unwrap());

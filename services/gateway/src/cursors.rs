@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use axum::{http::StatusCode, response::Response};
 use quorate_client::{
-    Acknowledgement, Consistency, CursorHold, CursorMode, CursorQuery, ListedCursor,
+    Acknowledgement, Consistency, CursorChange, CursorHold, CursorMode, CursorQuery, LimitKind,
+    ListedCursor,
 };
-use quorate_kit::views::cursor::{document, find, removed_limits};
+use quorate_kit::views::cursor::{document, find};
 use quorate_proto::v1::ErrorKind;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -15,7 +16,7 @@ use super::{
     answers,
     body::{self, CursorTarget, Incarnation, Mode, Span},
     call::{Call, number},
-    json,
+    json, logs,
     operations::{Input, Operation},
     problem::Problem,
 };
@@ -104,10 +105,12 @@ struct Settings {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(deny_unknown_fields)]
+#[serde(deny_unknown_fields, default)]
 struct Hold {
-    max_bytes: Option<u64>,
-    max_age_ms: Option<u64>,
+    #[serde(deserialize_with = "body::given")]
+    max_bytes: Option<Option<u64>>,
+    #[serde(deserialize_with = "body::given")]
+    max_age_ms: Option<Option<u64>>,
 }
 
 /// Creates a cursor, moves it, or sets what it keeps.
@@ -118,14 +121,19 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
     let Settings { mode, to, hold } = body::read(upload, "the settings of a cursor").await?;
     let old = find(client, &call.log, &call.cursor).await?;
     let mode = mode.map(CursorMode::from).or(old.as_ref().map(CursorMode::of)).unwrap_or_default();
-    let hold = hold.map(Option::unwrap_or_default).map(|hold| CursorHold {
-        max_bytes: hold.max_bytes,
-        max_age: hold.max_age_ms.map(Duration::from_millis),
-    });
-    let cursor = client.set_cursor(&call.log, &call.cursor, mode, to.map(|to| to.0), hold).await?;
-    let mut document = document(&cursor);
-    document["removed_limits"] = removed_limits(old.as_ref(), &cursor).into();
-    let mut answer = answers::json(&document);
+    let mut change = CursorChange { mode, to: to.map(|to| to.0), ..CursorChange::default() };
+    if let Some(hold) = hold.map(Option::unwrap_or_default) {
+        change.hold = Some(CursorHold {
+            max_bytes: hold.max_bytes.flatten(),
+            max_age: hold.max_age_ms.flatten().map(Duration::from_millis),
+        });
+        change.unset = logs::unset([
+            (LimitKind::MaxBytes, hold.max_bytes == Some(None)),
+            (LimitKind::MaxAge, hold.max_age_ms == Some(None)),
+        ]);
+    }
+    let cursor = client.change_cursor(&call.log, &call.cursor, &change, None).await?;
+    let mut answer = answers::json(&document(&cursor));
     *answer.status_mut() = if old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
     Ok(answer)
 }

@@ -329,11 +329,7 @@ impl App {
         }
         let input = Input { client: &caller.client, call: &call, headers, upload, stopping };
         let answer = handler(input).await;
-        let mut answer = answer.map_err(|problem| problem.for_request(operation, &call))?;
-        if let Some(note) = call.note() {
-            answer.headers_mut().insert(names::NOTE, note);
-        }
-        Ok(answer)
+        answer.map_err(|problem| problem.for_request(operation, &call))
     }
 }
 

@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use axum::{http::StatusCode, response::Response};
 use quorate_client::{
-    Client, Consistency, Level, LogInfo, LogOptions, OnFull, Retention, RetentionPolicy,
-    table::{TableLimits, TableOptions},
+    Client, Consistency, Level, LimitKind, LogInfo, LogOptions, OnFull, Retention, RetentionChange,
+    RetentionPolicy,
+    table::{TableLimits, TableLimitsChange, TableOptions},
 };
-use quorate_kit::{
-    consistency::parse_consistency,
-    views::{log::LogView, retention},
-};
+use quorate_kit::{consistency::parse_consistency, views::log::LogView};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -140,6 +138,11 @@ async fn trim(Input { client, call, upload, .. }: Input<'_>) -> Result<Response,
     Ok(answers::json(&json!({ "start_offset": trimmed.start_offset })))
 }
 
+/// The limits that a body removes, given each limit and whether it does.
+pub fn unset(limits: impl IntoIterator<Item = (LimitKind, bool)>) -> Vec<LimitKind> {
+    limits.into_iter().filter_map(|(limit, is_removed)| is_removed.then_some(limit)).collect()
+}
+
 /// What a log can be set to. What is left out stays as it is; `null` removes it.
 #[derive(Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -170,37 +173,32 @@ struct TableSettings {
 }
 
 impl TableSettings {
-    fn default_ttl(self) -> Option<Duration> {
-        self.default_ttl_ms.flatten().map(|ms| Duration::from_millis(ms.get()))
+    fn change(self) -> TableLimitsChange {
+        let set = TableLimits {
+            max_bytes: self.max_bytes.flatten(),
+            keep_deletions: self.keep_deletions_ms.flatten().map(Duration::from_millis),
+        };
+        let default_ttl = self.default_ttl_ms.flatten().map(|ms| Duration::from_millis(ms.get()));
+        let unset = unset([
+            (LimitKind::MaxBytes, self.max_bytes == Some(None)),
+            (LimitKind::KeepDeletions, self.keep_deletions_ms == Some(None)),
+            (LimitKind::DefaultTtl, self.default_ttl_ms == Some(None)),
+        ]);
+        TableLimitsChange { set, default_ttl, unset }
     }
 
-    /// These limits, and those of `base` for the fields that are left out.
-    fn over(self, base: TableLimits) -> TableLimits {
-        let time = |ms: Option<u64>| ms.map(Duration::from_millis);
-        TableLimits {
-            max_bytes: self.max_bytes.unwrap_or(base.max_bytes),
-            keep_deletions: self.keep_deletions_ms.map_or(base.keep_deletions, time),
-        }
-    }
-
-    /// Changes an existing table. `PUT` keeps its other limits too, so that a program can make sure that a
-    /// table exists without removing what an operator has set.
-    async fn apply(self, client: &Client, mut log: LogInfo) -> Result<LogInfo, Problem> {
-        let Some(table) = &log.table else {
+    /// Changes an existing table.
+    async fn apply(self, client: &Client, log: LogInfo) -> Result<LogInfo, Problem> {
+        if log.table.is_none() {
             let message = format!("log {:?} is not a table, and can't become one", log.name);
             return Err(Problem::invalid(message));
-        };
-        if self.max_bytes.is_some() || self.keep_deletions_ms.is_some() {
-            let limits =
-                self.over(table.limits.as_ref().map(TableLimits::from).unwrap_or_default());
-            log = client.set_table_limits(&log.name, &limits, Some(log.incarnation)).await?;
         }
-        if self.default_ttl_ms.is_some() {
-            log = client
-                .set_default_ttl(&log.name, self.default_ttl(), Some(log.incarnation))
-                .await?;
+        let change = self.change();
+        // A program that only makes sure that a table exists needs no permission to configure it.
+        if change == TableLimitsChange::default() {
+            return Ok(log);
         }
-        Ok(log)
+        Ok(client.change_table_limits(&log.name, &change, Some(log.incarnation)).await?)
     }
 }
 
@@ -222,7 +220,7 @@ struct Limits {
     trim_acknowledged: Option<Option<bool>>,
 }
 
-#[derive(Clone, Copy, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum WhenFull {
     TrimOldest,
@@ -230,23 +228,25 @@ enum WhenFull {
 }
 
 impl Limits {
-    /// These limits, and those of `base` for the fields that are left out.
-    fn over(self, base: RetentionPolicy) -> RetentionPolicy {
-        let time = |ms: Option<u64>| ms.map(Duration::from_millis);
+    fn change(self) -> RetentionChange {
+        let refuses = self.on_full == Some(Some(WhenFull::RefuseAppends));
+        let trim_acknowledged = self.trim_acknowledged == Some(Some(true));
         let limits = Retention {
-            max_age: self.max_age_ms.map_or(base.limits.max_age, time),
-            max_bytes: self.max_bytes.unwrap_or(base.limits.max_bytes),
-            max_records: self.max_records.unwrap_or(base.limits.max_records),
-            on_full: match self.on_full {
-                Some(Some(WhenFull::RefuseAppends)) => OnFull::RefuseAppends,
-                Some(Some(WhenFull::TrimOldest) | None) => OnFull::TrimOldest,
-                None => base.limits.on_full,
-            },
-            delete_idle: self.delete_idle_ms.map_or(base.limits.delete_idle, time),
+            max_age: self.max_age_ms.flatten().map(Duration::from_millis),
+            max_bytes: self.max_bytes.flatten(),
+            max_records: self.max_records.flatten(),
+            on_full: if refuses { OnFull::RefuseAppends } else { OnFull::TrimOldest },
+            delete_idle: self.delete_idle_ms.flatten().map(Duration::from_millis),
         };
-        let trim_acknowledged =
-            self.trim_acknowledged.map_or(base.trim_acknowledged, |on| on == Some(true));
-        RetentionPolicy { limits, trim_acknowledged }
+        let unset = unset([
+            (LimitKind::MaxAge, self.max_age_ms == Some(None)),
+            (LimitKind::MaxBytes, self.max_bytes == Some(None)),
+            (LimitKind::MaxRecords, self.max_records == Some(None)),
+            (LimitKind::RefuseWhenFull, self.on_full.is_some() && !refuses),
+            (LimitKind::DeleteIdle, self.delete_idle_ms == Some(None)),
+            (LimitKind::TrimAcknowledged, self.trim_acknowledged.is_some() && !trim_acknowledged),
+        ]);
+        RetentionChange { set: RetentionPolicy { limits, trim_acknowledged }, unset }
     }
 }
 
@@ -270,14 +270,9 @@ impl Settings {
         level.map_err(|why| Problem::invalid(format!("read_level: {why}")))
     }
 
-    /// Changes an existing log, and describes it. Limits that are left out are those of `base`.
-    async fn apply(
-        &self,
-        client: &Client,
-        mut log: LogInfo,
-        base: RetentionPolicy,
-    ) -> Result<Value, Problem> {
-        let (old, incarnation) = (RetentionPolicy::of(&log), Some(log.incarnation));
+    /// Changes an existing log, and describes it.
+    async fn apply(&self, client: &Client, mut log: LogInfo) -> Result<Value, Problem> {
+        let incarnation = Some(log.incarnation);
         let level = self.level()?;
         if let Some(table) = self.table {
             log = table.apply(client, log).await?;
@@ -286,30 +281,26 @@ impl Settings {
             log = client.set_read_level(&log.name, level, incarnation).await?;
         }
         if let Some(limits) = self.retention {
-            let policy = limits.map(|limits| limits.over(base));
-            log = client.set_retention_policy(&log.name, policy.as_ref(), incarnation).await?.log;
+            let change = limits.map_or_else(RetentionChange::remove_all, Limits::change);
+            log = client.change_retention(&log.name, &change, incarnation).await?.log;
         }
-        let (mut view, removed) = (view(&log), retention::removed(old, RetentionPolicy::of(&log)));
-        if !removed.is_empty() {
-            view["removed_limits"] = removed.into_iter().map(retention::field).collect();
-        }
-        Ok(view)
+        Ok(view(&log))
     }
 }
 
-/// Creates a log, or changes the settings of the one that exists. A retention replaces all earlier limits.
+/// Creates a log, or changes the named settings and limits of the one that exists.
 ///
 /// # Errors
 /// The request is malformed, or the cluster refuses it.
 async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
-    let (settings, none) = (Settings::read(upload).await?, RetentionPolicy::default());
+    let settings = Settings::read(upload).await?;
     let read_level = settings.level()?.unwrap_or(Level::OfLog);
-    let policy = settings.retention.flatten().map(|limits| limits.over(none));
+    let policy = settings.retention.flatten().map(|limits| limits.change().set);
     let created = match settings.table {
         Some(table) => {
-            let limits = table.over(TableLimits::default());
+            let TableLimitsChange { set: limits, default_ttl, .. } = table.change();
             let options = TableOptions { if_absent: true, read_level, retention: policy, limits };
-            match table.default_ttl() {
+            match default_ttl {
                 Some(ttl) => client.create_table_with_ttl(&call.log, &options, ttl).await?,
                 None => client.create_table(&call.log, &options).await?,
             }
@@ -322,7 +313,7 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
     let incarnation = created.log.incarnation;
     let (status, view) = match created.created {
         true => (StatusCode::CREATED, view(&created.log)),
-        false => (StatusCode::OK, settings.apply(client, created.log, none).await?),
+        false => (StatusCode::OK, settings.apply(client, created.log).await?),
     };
     let mut answer = answers::json(&view);
     *answer.status_mut() = status;
@@ -337,6 +328,5 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
 async fn patch(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
     let settings = Settings::read(upload).await?;
     let (log, _) = client.describe_log(&call.log, &Consistency::linearizable()).await?;
-    let base = RetentionPolicy::of(&log).unwrap_or_default();
-    Ok(answers::json(&settings.apply(client, log, base).await?))
+    Ok(answers::json(&settings.apply(client, log).await?))
 }

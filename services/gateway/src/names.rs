@@ -40,11 +40,9 @@ pub const UNANSWERED: &str = "quorate-unanswered-partitions";
 pub const PARTITIONS: &str = "quorate-partitions";
 /// The answer leaves out records of a topic that compaction has kept.
 pub const SKIPS_COMPACTED: &str = "quorate-skips-compacted";
-/// What the gateway has assumed about a parameter, such as its unit.
-pub const NOTE: &str = "x-quorate-note";
 
 /// What web pages of allowed origins may see of an answer.
-pub const OF_ANSWERS: [&str; 13] = [
+pub const OF_ANSWERS: [&str; 12] = [
     POSITION,
     INCARNATION,
     BOOKMARK,
@@ -55,7 +53,6 @@ pub const OF_ANSWERS: [&str; 13] = [
     UNANSWERED,
     PARTITIONS,
     SKIPS_COMPACTED,
-    NOTE,
     "retry-after",
     "etag",
 ];

@@ -7,6 +7,7 @@ use quorate_client::{
     Client, Consistency, ErrorKind, OnTrimmed, Position, Read, ReadHeader, TailEvent,
 };
 use quorate_kit::output::{moment, units};
+use quorate_units::moment::PLAUSIBLE_FROM_MS;
 use tokio::time::{Instant, timeout_at};
 
 use super::{
@@ -102,7 +103,7 @@ pub fn start(call: &Call) -> Result<Option<Start>, Problem> {
     only_start([
         from.map(Start::From),
         last.map(Start::Last),
-        call.query("since", time)?.map(Start::Since),
+        call.query("since", since)?.map(Start::Since),
     ])
 }
 
@@ -118,14 +119,28 @@ pub fn only_start<T>(all: [Option<T>; 3]) -> Result<Option<T>, Problem> {
     }
 }
 
+/// The [`time`] at which a read starts.
+pub fn since(text: &str) -> Result<u64, String> {
+    time(text, Some(moment::Start::Read))
+}
+
 /// Unix milliseconds, a time with its zone, or an age. The gateway's own zone means nothing to a caller.
-pub fn time(text: &str) -> Result<u64, &'static str> {
-    // An unescaped + of an offset arrives as a space.
-    let with_plus = || text.rsplit_once(' ').map(|(time, offset)| format!("{time}+{offset}"));
-    let zoned = |text: &str| moment::parse_with_zone(text).ok();
-    let moment = || zoned(text).or_else(|| zoned(&with_plus()?));
-    let ms = number(text).ok().or_else(|| Some(moment()?.ms));
-    ms.ok_or("it must be Unix milliseconds, a time with its zone (2026-11-21T08:30:00Z), or an age (10m)")
+/// `start` is what starts at the time, if anything.
+pub fn time(text: &str, start: Option<moment::Start>) -> Result<u64, String> {
+    match number(text) {
+        Ok(1..PLAUSIBLE_FROM_MS) if start.is_some() => Err(format!(
+            "as Unix milliseconds it is before 1973; write @{text} for Unix seconds, or an age such as 10m"
+        )),
+        // A program has computed it, as from a record's timestamp, which this clock may not have reached.
+        Ok(ms) => Ok(ms),
+        Err(_) => {
+            // An unescaped + of an offset arrives as a space.
+            let with_plus = text.rsplit_once(' ').map(|(time, offset)| format!("{time}+{offset}"));
+            let is_time = |text: &str| moment::parse_with_zone(text, None).is_ok();
+            let repaired = with_plus.filter(|repaired| !is_time(text) && is_time(repaired));
+            Ok(moment::parse_with_zone(repaired.as_deref().unwrap_or(text), start)?.ms)
+        }
+    }
 }
 
 /// What to do about records that were trimmed before they could be sent.

@@ -49,7 +49,7 @@ fn due_time(text: &str) -> Result<SystemTime, &'static str> {
     // A smaller number is in the past in either unit.
     let seconds = PLAUSIBLE_FROM_MS / 1000..PLAUSIBLE_FROM_MS;
     let is_unix_ms = number::<u64>(text).is_ok_and(|ms| !seconds.contains(&ms));
-    match read::time(text) {
+    match read::time(text, None) {
         Ok(ms) if is_date || is_unix_ms => {
             SystemTime::UNIX_EPOCH.checked_add(Duration::from_millis(ms)).ok_or("it is too late")
         }

@@ -98,7 +98,7 @@ impl Start {
         let first = read::only_start([
             call.query("from", named)?,
             call.query("last", number)?.map(Self::Last),
-            call.query("since", read::time)?.map(Self::Since),
+            call.query("since", read::since)?.map(Self::Since),
         ])?;
         Ok(resumed.map(Self::Resumed).or(first))
     }

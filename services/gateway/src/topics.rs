@@ -119,7 +119,8 @@ async fn rewind(Input { client, call, upload, .. }: Input<'_>) -> Result<Respons
         (Some("oldest"), None) => Rewind::Oldest,
         (Some("end"), None) => Rewind::End,
         (None, Some(time)) => Rewind::TimestampMs(
-            read::time(&time).map_err(|why| Problem::invalid(format!("since: {why}")))?,
+            read::time(&time, Some(quorate_kit::output::moment::Start::Cursor))
+                .map_err(|why| Problem::invalid(format!("since: {why}")))?,
         ),
         _ => return Err(Problem::invalid("give either to, which is oldest or end, or since")),
     };

@@ -9,7 +9,7 @@ use quorate_kit::consistency::{self, parse_consistency};
 
 pub use self::{
     retention::{RetentionArgs, SetRetentionArgs},
-    tables::{SetTableLimitsArgs, TableLimit, TableLimitsArgs},
+    tables::{SetTableLimitsArgs, TableLimitsArgs},
 };
 
 /// Create, list, describe, trim and delete logs.

@@ -7,7 +7,7 @@ mod render;
 mod retention;
 mod tables;
 
-use quorate_client::{Client, Consistency, Level, LogOptions, RetentionPolicy, topic::is_internal};
+use quorate_client::{Client, Consistency, Level, LogOptions, topic::is_internal};
 use quorate_kit::{
     exit::Failure,
     listing::{Listing, first_site_down, unavailable},

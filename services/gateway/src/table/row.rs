@@ -61,10 +61,9 @@ fn key(call: &Call) -> Result<Bytes, Problem> {
     })
 }
 
-/// As in a record. An answer has no place for a warning, so a number needs its unit.
+/// As in a record.
 fn ttl_ms(text: &str) -> Result<u64, String> {
     match Ttl::parse(text)? {
-        _ if text.trim().parse::<f64>().is_ok() => Err("it needs a unit, such as 30s".into()),
         Ttl::After(ttl) => Ok(u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX).max(1)),
         Ttl::Never => Ok(0),
     }
