@@ -258,6 +258,9 @@ impl Scene {
         });
         // To the node, each skip is an outage, after which it leaves topics alone for half a minute.
         self.cluster.wait("an empty topic", |_| !self.stored().contains_key(&topic_bytes));
+        // The lasting gateway has a few.
+        let producers = || self.logs().iter().map(|log| log.producers).sum::<u64>();
+        self.cluster.wait("the sweep of producers", |_| producers() < THINGS as u64 / 4);
     }
 
     fn logs(&self) -> Vec<LogInfo> {
@@ -326,7 +329,6 @@ fn assert_level(what: &str, after_rounds: &[u64], growth: u64) {
 #[test]
 fn stored_size_and_memory_are_level_once_things_have_ended() {
     let scene = Scene::start();
-    let mut producers = Vec::new();
     let mut node_kb = Vec::new();
     let mut gateway_kb = Vec::new();
     for round in 0..ROUNDS {
@@ -335,13 +337,10 @@ fn stored_size_and_memory_are_level_once_things_have_ended() {
         scene.churn_with_kafka(round);
         scene.churn_gateways();
         scene.await_the_ends();
-        // A log removes its expired producers when new ones arrive, so it keeps those of the last round.
-        producers.push(scene.logs().iter().map(|log| log.producers).sum());
         node_kb.push(anonymous_memory_kb(scene.cluster.process_id(1)));
         gateway_kb.push(anonymous_memory_kb(scene.gateway.process.id().unwrap()));
-        println!("producers {producers:?}, node {node_kb:?} KiB, gateway {gateway_kb:?} KiB");
+        println!("node {node_kb:?} KiB, gateway {gateway_kb:?} KiB");
     }
-    assert_level("the stored producers", &producers, THINGS as u64 / 4);
     assert_level("the node's KiB", &node_kb, NODE_GROWTH_KB);
     assert_level("the gateway's KiB", &gateway_kb, GATEWAY_GROWTH_KB);
 }
