@@ -18,7 +18,7 @@ apply quorate cert client kafka --address 127.0.0.1
 quorate access add billing --allow 'read,append,create:payments/#' >/dev/null
 billing_token=$(quorate access token billing 2>/dev/null)
 sed -i -e '/^#QUORATE_CERTIFICATE=/,/^$/{s/^#//;s/10\.0\.0\.1/127.0.0.1/}' -e 's/^QUORATE_TOKEN_FILE=/#&/' \
-  -e '/^QUORATE_GATEWAY_OPTIONS=/s/"$/ --require-token"/' /etc/default/quorate-gateway
+  -e '/^QUORATE_GATEWAY_OPTIONS=/s/--share-credentials/--require-token/' /etc/default/quorate-gateway
 restart_gateway
 eventually serves_metrics 7380 kafka
 apply kafka -P <<<'first payment'
