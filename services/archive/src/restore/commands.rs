@@ -71,7 +71,7 @@ fn command(subcommand: &str, name: &str, mut words: Vec<String>) -> Option<Strin
 
 /// In the largest unit that is exact.
 fn duration(ms: u64) -> String {
-    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "min"), (1000, "s")];
     let exact = units.into_iter().find(|(size, _)| ms.is_multiple_of(*size));
     let (size, unit) = exact.unwrap_or((1, "ms"));
     format!("{}{unit}", ms / size)
@@ -79,15 +79,15 @@ fn duration(ms: u64) -> String {
 
 #[cfg(test)]
 mod tests {
-    use quorate_kit::output::units::parse_duration;
+    use quorate_kit::output::units::parse_period;
     use quorate_proto::admin::v1::Rule;
 
     use super::*;
 
     #[test]
     fn a_duration_is_read_back_exactly() {
-        for ms in [1, 1500, 90_000, 3_600_000, 604_800_000, 604_800_001] {
-            assert_eq!(parse_duration(&duration(ms)).unwrap().as_millis(), u128::from(ms));
+        for ms in [1, 1500, 90_000, 360_000, 3_600_000, 604_800_000, 604_800_001] {
+            assert_eq!(parse_period(&duration(ms)).unwrap().as_millis(), u128::from(ms));
         }
     }
 

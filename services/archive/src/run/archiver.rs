@@ -54,8 +54,6 @@ pub struct Archiver {
     pub lacking_groups: RefCell<Vec<u32>>,
     pub holds: RefCell<Holds>,
     pub principals: RefCell<Option<GetAccessResponse>>,
-    /// The last chain that was reported as kept despite an ambiguous `--keep`, or 0.
-    pub spared_chain: Cell<u64>,
     /// The last chain that lacks records which a log has gained before its start, or 0.
     pub outgrown_chain: Cell<u64>,
     /// Verification keeps failing.

@@ -2,40 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use quorate_archive::{Archive, Chain};
+use quorate_archive::Archive;
 use quorate_kit::{exit::Failure, output::Output};
 use quorate_proto::{patterns, v1::LogInfo};
 
-use super::{archiver::Archiver, exports::Changes, problem::warn};
+use super::{exports::Changes, problem::warn};
 use crate::{args::RunArgs, coverage, store_args::printable};
-
-/// If the period to keep is a matter of minutes, only downtime makes a chain this long.
-const LONG_CHAIN_MS: u64 = 8 * 86_400_000;
-
-pub fn warn_of_keep(args: &RunArgs, output: Output) {
-    if let Some(doubt) = args.keep.and_then(|keep| keep.doubt()) {
-        warn(output, &doubt);
-    }
-}
-
-/// Keeps `--keep 6m` from deleting months of history. Returns the `expired` chains that come after
-/// the last long one.
-pub fn spare_long_chains(archiver: &Archiver, mut expired: Vec<u64>) -> Vec<u64> {
-    let Some(doubt) = archiver.args.keep.and_then(|keep| keep.doubt()) else { return expired };
-    let is_long = |chain: &Chain| chain.last_ms.saturating_sub(chain.first_ms) > LONG_CHAIN_MS;
-    let Some(Chain { number, .. }) = archiver.chains().into_iter().rfind(is_long) else {
-        return expired;
-    };
-    if archiver.spared_chain.replace(number) != number {
-        let text = format!(
-            "chain {number} has more than a week of history, so it and earlier chains are kept. \
-             {doubt} to confirm their deletion"
-        );
-        warn(archiver.output, &text);
-    }
-    expired.retain(|chain| *chain > number);
-    expired
-}
 
 /// The `given` exclusions, in which the name of a topic stands for all its partitions.
 pub fn exclusions(

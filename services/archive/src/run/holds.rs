@@ -10,7 +10,7 @@ use std::{
 };
 
 use futures::{StreamExt, future, stream};
-use quorate_client::{CursorHold, CursorMode, CursorPlace, Error, ErrorKind};
+use quorate_client::{CursorChange, CursorHold, CursorMode, CursorPlace, Error, ErrorKind};
 use quorate_proto::v1::LogInfo;
 
 use super::{
@@ -233,9 +233,13 @@ async fn place(archiver: &Archiver, log: &str) -> Result<(), Error> {
     let hold = archiver.holds.borrow().hold(log);
     let placed = match hold {
         Some(Hold { incarnation, offset }) => {
-            let limit = Some(CursorHold { max_bytes: Some(args.hold_bytes), max_age: None });
-            let (mode, to) = (CursorMode::Ordered, offset.map(CursorPlace::Offset));
-            client.set_cursor_of(log, Some(incarnation), name, mode, to, limit).await.map(drop)
+            let change = CursorChange {
+                mode: CursorMode::Ordered,
+                to: offset.map(CursorPlace::Offset),
+                hold: Some(CursorHold { max_bytes: Some(args.hold_bytes), max_age: None }),
+                unset: Vec::new(),
+            };
+            client.change_cursor(log, name, &change, Some(incarnation)).await.map(drop)
         }
         None => client.delete_cursor(log, name).await.map(drop),
     };

@@ -59,7 +59,6 @@ pub async fn start(
         None => Past::default(),
     };
 
-    cautions::warn_of_keep(args, output);
     let client = sdk::listening_client(global, |_| {})?;
     let asked = Instant::now();
     let selected =
@@ -146,7 +145,6 @@ pub async fn start(
         client,
         clock,
         outgrown_chain: Cell::new(outgrown.map_or(0, |point| point.header().chain)),
-        spared_chain: Cell::new(0),
         unverified: Cell::new(past.unverified && !args.no_verify),
         marked: RefCell::default(),
         bytes_at_start: present.logs.iter().map(|log| log.stored_bytes).sum(),

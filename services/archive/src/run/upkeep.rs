@@ -7,7 +7,6 @@ use quorate_proto::patterns::topics_in;
 
 use super::{
     archiver::Archiver,
-    cautions,
     problem::{Problem, warn},
 };
 use crate::{chains, restore};
@@ -149,7 +148,6 @@ pub async fn delete_expired(archiver: &Archiver) -> Result<(), Problem> {
         archiver.args.period_to_keep(),
         archiver.clock.reached_by_all_ms(),
     );
-    let expired = cautions::spare_long_chains(archiver, expired);
     let Some(&last) = expired.last() else { return Ok(()) };
     let successor = archiver.chains().iter().map(|chain| chain.number).find(|chain| *chain > last);
     if let Some(successor) = successor
