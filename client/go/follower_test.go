@@ -146,7 +146,9 @@ func checkCacheExpiry(t tableTest) {
 		found, _ := cache.Get(ctx, "a1", eventual)
 		return found.Row == nil
 	})
-	t.expectLocal(cache, eventual, "a2=kept@1")
+	found, err := cache.Get(t.ctx, "a2", eventual)
+	check(t, err)
+	t.equal(found.Local && found.Row != nil, true)
 }
 
 func checkCacheOutage(t tableTest) {

@@ -1,4 +1,4 @@
-//! What faults of the clocks must leave intact: dates follow the suite's clock, and a jump ages nothing.
+//! What faults of the clocks must leave intact: dates follow the suite's clock, and a jump deletes nothing.
 
 use std::time::Duration;
 
@@ -9,12 +9,16 @@ use super::strike::Strike;
 use crate::{
     finding::Finding,
     wait::{TIMEOUT, until},
+    workload::expiry::stored_rows,
 };
 
 const TABLE: &str = "dates";
 
 /// Less than any outage, and more than all elections of a run may count.
 const TTL: Duration = Duration::from_secs(24 * 3600);
+
+/// More than any outage.
+const LONG_TTL: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Half of the smallest jump. After `fast-clock`, dates can be a few seconds ahead.
 const TOLERANCE_MS: u64 = 30_000;
@@ -46,29 +50,42 @@ pub(super) async fn check(strike: &Strike<'_>) -> Result<()> {
     Ok(())
 }
 
-/// A row that has to outlive an outage.
+/// Two rows that have to stay stored through an outage. One of them expires in it.
 pub(super) struct Canary;
 
 impl Canary {
     pub(super) async fn write(strike: &Strike<'_>) -> Result<Self> {
         put(strike, "canary", TTL).await?;
+        put(strike, "lasting", LONG_TTL).await?;
         Ok(Self)
     }
 
-    /// Rows expire in the order of their deadlines, so it waits until a later one has.
+    /// Rows are deleted in the order of their deadlines, so it waits until a later one is.
     pub(super) async fn check(self, strike: &Strike<'_>) -> Result<()> {
-        put(strike, "brief", Duration::from_millis(1)).await?;
+        let now_ms = put(strike, "brief", Duration::from_millis(1)).await?;
         let survivors = async || {
-            let scan = strike.site.client()?.table(TABLE).scan();
-            let rows =
-                scan.consistency(Consistency::linearizable()).open().await?.collect().await?;
-            ensure!(rows.iter().all(|row| row.key != "brief"), "a row outlives its deadline");
-            Ok(rows)
+            let sdk = strike.site.client()?;
+            let (stored, _) = stored_rows(&sdk, TABLE).await?;
+            ensure!(stored.iter().all(|row| row.key != "brief"), "a row outlives its deadline");
+            let scan = sdk.table(TABLE).scan().consistency(Consistency::linearizable());
+            Ok((stored, scan.open().await?.collect().await?))
         };
         let rows = until("waiting for a row to expire", TIMEOUT, survivors).await;
-        if rows.context("after the outage")?.iter().all(|row| row.key != "canary") {
-            let what = "a row with a day to live has expired while all nodes were off".to_owned();
-            strike.world.recorder.found(&Finding { name: "expired-early", what });
+        let (stored, shown) = rows.context("after the outage")?;
+        let found = |name, what: &str| {
+            strike.world.recorder.found(&Finding { name, what: what.to_owned() });
+        };
+        match stored.iter().find(|row| row.key == "canary") {
+            None => found("expired-early", "an outage has deleted a row with a day to live"),
+            Some(row)
+                if row.timestamp_ms + TTL.as_millis() as u64 <= now_ms && shown.contains(row) =>
+            {
+                found("expired-visible", "a scan shows a row that has expired during an outage");
+            }
+            Some(_) => {}
+        }
+        if shown.iter().all(|row| row.key != "lasting") {
+            found("expired-early", "a row with a year to live is absent after an outage");
         }
         Ok(())
     }

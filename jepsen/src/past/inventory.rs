@@ -9,6 +9,7 @@ use super::{queue, tables::DISPOSABLE};
 use crate::{
     finding::{Finding, UNREADABLE},
     wait::{TIMEOUT, until_slowly},
+    workload::expiry::stored_rows,
     world::{World, mirror},
 };
 
@@ -21,6 +22,8 @@ pub(super) enum Part {
     Records(String),
     /// The rows, apart from the disposable ones.
     Rows(String),
+    /// The rows, including those that have expired and must not be deleted yet.
+    StoredRows(String),
     /// The offsets of Kafka's groups.
     Commits(String),
     WriterEpoch(String),
@@ -49,7 +52,7 @@ impl Part {
     fn subject(&self) -> (&str, &'static str) {
         match self {
             Self::Records(log) | Self::Length(log) => (log, "records"),
-            Self::Rows(log) => (log, "rows"),
+            Self::Rows(log) | Self::StoredRows(log) => (log, "rows"),
             Self::Commits(log) => (log, "committed offsets"),
             Self::WriterEpoch(log) => (log, "writer epochs"),
             Self::Unfinished(log) => (log, "unfinished jobs"),
@@ -81,6 +84,10 @@ impl Part {
                 let scanner = client.table(log).scan().consistency(latest).open().await?;
                 let mut rows = scanner.collect().await?;
                 rows.retain(|row| !row.key.starts_with(DISPOSABLE.as_bytes()));
+                rows.iter().for_each(|row| tally.add(&[&row.key, &row.value]));
+            }
+            Self::StoredRows(log) => {
+                let (rows, _) = stored_rows(client, log).await?;
                 rows.iter().for_each(|row| tally.add(&[&row.key, &row.value]));
             }
             Self::Commits(log) => {

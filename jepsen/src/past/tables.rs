@@ -10,7 +10,10 @@ use quorate_client::{
 use quorate_jepsen_core::seed::Seed;
 
 use super::{LIFETIME, inventory::Part, noise};
-use crate::wait::{TIMEOUT, until_slowly};
+use crate::{
+    wait::{TIMEOUT, until_slowly},
+    workload::expiry::stored_rows,
+};
 
 /// A table that is much larger than the nodes' caches.
 pub const COLD: &str = "fault/past/rows";
@@ -70,7 +73,7 @@ async fn write_churned(client: &Client) -> Result<Part> {
         delete(client, CHURNED, keys).await?;
     }
     let have_expired = async || {
-        let rows = table.scan().keys_only().open().await?.collect().await?.len();
+        let rows = stored_rows(client, CHURNED).await?.0.len();
         ensure!(rows == KEPT_ROWS, "{CHURNED} has {rows} rows instead of {KEPT_ROWS}");
         Ok(())
     };
@@ -78,11 +81,11 @@ async fn write_churned(client: &Client) -> Result<Part> {
     Ok(Part::Rows(CHURNED.to_owned()))
 }
 
-/// Writes a table whose rows would expire if the outage counted toward their age.
+/// Writes a table whose rows would be deleted if the outage counted toward their age.
 pub(super) async fn write_expiring(client: &Client, name: &str) -> Result<Part> {
     let table = create(client, name).await?;
     put(&table, &keys("session/", KEPT_ROWS), SMALL_BYTES, Some(LIFETIME)).await?;
-    Ok(Part::Rows(name.to_owned()))
+    Ok(Part::StoredRows(name.to_owned()))
 }
 
 async fn create(client: &Client, name: &str) -> Result<Table> {

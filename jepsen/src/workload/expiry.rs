@@ -1,11 +1,16 @@
 //! A second table, whose keys expire (P21). No client deletes from it and nothing trims it, so its
-//! log alone shows whether each deletion was due.
+//! log alone shows whether each deletion was due. Each put follows a linearizable get of its key, and
+//! has that answer as its value. So the log also shows whether rows were absent at the right times.
 
 use std::{collections::BTreeMap, time::Duration};
 
 use anyhow::{Result, ensure};
 use bytes::Bytes;
-use quorate_client::{Client as Sdk, Consistency, ErrorKind, table::TableOptions};
+use quorate_client::{
+    Client as Sdk, Consistency, ErrorKind,
+    table::{Row, TableOptions},
+};
+use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use super::Client;
@@ -30,6 +35,17 @@ struct Change {
     deleted: bool,
     /// `None`: it must never expire.
     deadline_ms: Option<u64>,
+    /// `None` for a deletion.
+    seen: Option<Seen>,
+}
+
+/// What a get has answered.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+struct Seen {
+    /// Where the table ended.
+    end: u64,
+    /// The offset of the key's row.
+    row: Option<u64>,
 }
 
 /// A state of the table, as its log and as the offsets of its rows.
@@ -50,16 +66,45 @@ impl Client {
                 exists = sdk.create_table_with_ttl(EXPIRING, &options, DEFAULT_TTL).await.is_ok();
                 continue;
             }
-            let write = sdk.table(EXPIRING).write();
-            let write = match self.seed.below(5) {
-                0 => write.never_expire(),
-                1 | 2 => write,
-                _ => write.ttl(Duration::from_millis(1 + self.seed.below(1500))),
-            };
             // The log shows which puts have taken effect.
-            let _any_outcome = write.put(self.seed.below(KEYS).to_string(), "").commit().await;
+            let _any_outcome = self.get_and_put(&sdk).await;
         }
     }
+
+    async fn get_and_put(&mut self, sdk: &Sdk) -> Result<()> {
+        let key = self.seed.below(KEYS).to_string();
+        let newest = Consistency::linearizable();
+        let found = sdk.table(EXPIRING).get(key.clone(), &newest).await?;
+        let seen = Seen { end: found.header.next_offset, row: found.row.map(|row| row.offset) };
+        let table = sdk.table(EXPIRING).incarnation(found.header.incarnation);
+        let write = match self.seed.below(5) {
+            0 => table.write().never_expire(),
+            1 | 2 => table.write(),
+            _ => table.write().ttl(Duration::from_millis(1 + self.seed.below(1500))),
+        };
+        let write = if seen.row.is_none() { write.if_absent(key.clone()) } else { write };
+        let put = write.put(key.clone(), serde_json::to_vec(&seen)?).commit().await;
+        // Only a put that was delayed can have given the key a row.
+        if put.is_err_and(|error| error.kind() == ErrorKind::KeyMismatch)
+            && table.get(key.clone(), &newest).await?.header.next_offset == seen.end
+        {
+            let what =
+                format!("a get has missed the row of {key} that a later condition has found");
+            self.recorder.found(&Finding { name: "expired-row-back", what });
+        }
+        Ok(())
+    }
+}
+
+/// The rows that a table stores, including expired ones, by key. Also returns where the table ends.
+pub async fn stored_rows(sdk: &Sdk, table: &str) -> quorate_client::Result<(Vec<Row>, u64)> {
+    let scan = sdk.table(table).scan().from_offset(0);
+    let scanner = scan.consistency(Consistency::linearizable()).open().await?;
+    let end = scanner.header().next_offset;
+    let mut rows = scanner.collect().await?;
+    rows.retain(|row| !row.deleted);
+    rows.sort_by(|a, b| a.key.cmp(&b.key));
+    Ok((rows, end))
 }
 
 impl State {
@@ -70,16 +115,17 @@ impl State {
             Err(error) if error.kind() == ErrorKind::LogNotFound => return Ok(Self::default()),
             described => described?.0.default_ttl_ms(),
         };
-        let scanner = sdk.table(EXPIRING).scan().consistency(newest()).open().await?;
-        let end = scanner.header().next_offset;
-        let rows = scanner.collect().await?.into_iter().map(|row| (row.key, row.offset)).collect();
+        let (rows, end) = stored_rows(sdk, EXPIRING).await?;
+        let rows = rows.into_iter().map(|row| (row.key, row.offset)).collect();
         let mut reader = sdk.read(EXPIRING).consistency(newest()).open().await?;
         let mut log = Vec::new();
         while let Some(batch) = reader.next_batch().await? {
             for read in batch.detailed_records() {
                 let (read, details) = read?;
                 let ttl_ms = details.ttl_ms.or(default_ms).filter(|ms| *ms > 0);
+                let value = (!details.deleted).then_some(&read.record.value);
                 log.push(Change {
+                    seen: value.map(|value| serde_json::from_slice(value)).transpose()?,
                     key: read.record.key.unwrap_or_default(),
                     offset: read.offset,
                     timestamp_ms: read.timestamp_ms,
@@ -98,6 +144,7 @@ impl State {
         for change in &self.log {
             let Change { key, offset, timestamp_ms, .. } = change;
             if !change.deleted {
+                self.check_get_before(change)?;
                 fold.insert(key, change);
                 continue;
             }
@@ -115,6 +162,28 @@ impl State {
             return Err(Finding { name: "expired-silently", what });
         }
         Ok(fold.values().filter(|row| row.deadline_ms.is_some()).count())
+    }
+
+    /// The get was answered between the date of the last record that it saw, and that of `put`.
+    fn check_get_before(&self, put: &Change) -> Result<(), Finding> {
+        let Some(seen) = put.seen else { return Ok(()) };
+        let before = &self.log[..self.log.partition_point(|change| change.offset < seen.end)];
+        let earliest_ms = before.last().map_or(0, |change| change.timestamp_ms);
+        let stored = before.iter().rfind(|change| change.key == put.key).filter(|row| !row.deleted);
+        let deadline_ms = stored.and_then(|row| row.deadline_ms).unwrap_or(u64::MAX);
+        let name = match (seen.row, stored) {
+            (Some(offset), _) if stored.is_none_or(|row| row.offset != offset) => {
+                "expired-row-back"
+            }
+            (Some(_), _) if deadline_ms <= earliest_ms => "expired-visible",
+            (None, Some(_)) if put.timestamp_ms < deadline_ms => "expired-early",
+            _ => return Ok(()),
+        };
+        let what = format!(
+            "a get of {:?} between {earliest_ms} and {} has answered {seen:?}; the deadline was {deadline_ms}",
+            put.key, put.timestamp_ms
+        );
+        Err(Finding { name, what })
     }
 }
 
@@ -167,6 +236,7 @@ mod tests {
                 timestamp_ms: 0,
                 deleted: false,
                 deadline_ms,
+                seen: None,
             };
             let deletion = deleted_ms.map(|timestamp_ms| Change {
                 offset: 1,
@@ -177,6 +247,31 @@ mod tests {
             let state =
                 State { log: [put()].into_iter().chain(deletion).collect(), ..State::default() };
             assert_eq!(state.check().map_err(|finding| finding.name), expected);
+        }
+    }
+
+    #[test]
+    fn a_get_shows_a_row_until_its_deadline_and_no_longer() {
+        // The row's deadline is 5. The dates are those of the records before and after the get.
+        for (before_ms, row, after_ms, expected) in [
+            (4, Some(0), 9, Ok(())),
+            (5, Some(0), 9, Err("expired-visible")),
+            (0, None, 5, Ok(())),
+            (0, None, 4, Err("expired-early")),
+            (0, Some(1), 4, Err("expired-row-back")),
+        ] {
+            let put = |key: &'static str, offset, timestamp_ms| Change {
+                key: key.into(),
+                offset,
+                timestamp_ms,
+                deleted: false,
+                deadline_ms: Some(timestamp_ms + 5),
+                seen: None,
+            };
+            let log = vec![put("k", 0, 0), put("other", 1, before_ms)];
+            let next = Change { seen: Some(Seen { end: 2, row }), ..put("k", 2, after_ms) };
+            let checked = State { log, ..State::default() }.check_get_before(&next);
+            assert_eq!(checked.map_err(|finding| finding.name), expected);
         }
     }
 }

@@ -7,9 +7,9 @@ use quorate_local::until;
 use quorate_proto::{
     admin::v1::{BatchDigestsRequest, TriggerSnapshotRequest},
     v1::{
-        AppendConditions, AppendPart, AppendRequest, CreateLogRequest, ErrorKind, GetKeysRequest,
-        KeyCondition, KeyFilter, ReadFrom, Record, Row, ScanTableRequest, TailRequest,
-        TrimLogRequest, read_from::From,
+        AppendConditions, AppendPart, AppendRequest, Consistency, CreateLogRequest, ErrorKind,
+        GetKeysRequest, KeyCondition, KeyFilter, Level, ReadFrom, Record, Row, ScanTableRequest,
+        TailRequest, TrimLogRequest, read_from::From,
     },
 };
 
@@ -218,6 +218,59 @@ async fn deadlines_move_with_a_split_and_metrics_count_the_rows() {
         if wanted.iter().all(|line| found.contains(line)) { Ok(()) } else { Err(found.join("\n")) }
     };
     until(TIMEOUT, one_row_is_left).await.expect("two rows expire");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_expired_row_is_absent_on_every_node_of_an_idle_group_and_stays_stored() {
+    let (cluster, _) = table(3, "state.compare_interval_s = 0").await;
+    let client = splits::sdk(&cluster);
+    // Nothing but the reads moves the group's clock from here on.
+    client.set_expiry(LOG, false, None).await.expect("a change");
+    let sessions = client.table(LOG);
+    let leader = cluster.leader().await;
+    let follower = (leader + 1) % 3;
+    let scan = async |node, request: ScanTableRequest| {
+        let request = ScanTableRequest { log: LOG.into(), ..request };
+        let first = cluster.logs(node).scan_table(request).await?.into_inner().message().await?;
+        Ok::<_, tonic::Status>(first.expect("a header").rows)
+    };
+    for (node, level, is_scan) in [
+        (leader, Level::Linearizable, false),
+        (follower, Level::Linearizable, false),
+        (follower, Level::Linearizable, true),
+        (follower, Level::Eventual, false),
+        (follower, Level::Eventual, true),
+    ] {
+        let put = sessions.put_with_ttl("k", "v", Duration::from_millis(200)).await.expect("a put");
+        let consistency = Some(Consistency {
+            level: level.into(),
+            at_least: vec![put.position.as_bytes().clone()],
+            ..Default::default()
+        });
+        let is_absent = async || {
+            let consistency = consistency.clone();
+            let rows = if is_scan {
+                scan(node, ScanTableRequest { consistency, ..Default::default() }).await
+            } else {
+                let keys = vec!["k".into()];
+                let get = GetKeysRequest { log: LOG.into(), keys, consistency, incarnation: None };
+                cluster.logs(node).get_keys(get).await.map(|found| found.into_inner().rows)
+            };
+            match rows {
+                Ok(rows) if rows.is_empty() => Ok(()),
+                other => Err(format!("{other:?}")),
+            }
+        };
+        let what = format!("node {node}, {level:?}, a scan: {is_scan}");
+        until(TIMEOUT, is_absent).await.expect(&what);
+        let by_offset = ScanTableRequest { from_offset: Some(0), ..Default::default() };
+        assert_eq!(scan(node, by_offset).await.expect("a scan").len(), 1, "{what}");
+        if level == Level::Linearizable {
+            let renewal = sessions.write().if_present("k").put("k", "v").commit().await;
+            let kind = renewal.expect_err("the row is absent").kind();
+            assert_eq!(kind, quorate_client::ErrorKind::KeyMismatch, "{what}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! A switch, a promotion and a restore delete nothing that the original site would have kept.
 
-use super::{clock, fill, late_cluster, survivors};
+use super::{clock, fill, late_cluster, sessions, survivors};
 use crate::{cluster::Cluster, sites::Site};
 
 fn wait_for_copies(mirror: &Site, orders: u64) {
@@ -28,6 +28,7 @@ fn what_has_outlived_an_outage_survives_a_switch_and_a_promotion_back() {
 
     let mut runner = second.mirror("dr", &first, "shop/*");
     wait_for_copies(&second, 3);
+    assert_eq!([sessions(&second, "eventual"), sessions(&second, "linearizable")], [0, 0]);
     second.ok(&["drill", "link", "dr", "--from", &first.profile]);
     second.ok(&["mirror", "switch", "dr", "--from", &first.profile]);
     assert_eq!(survivors(&second), [2, 3]);
@@ -80,12 +81,13 @@ fn a_restore_of_misdated_data_keeps_its_point_and_its_rows() {
     let before_the_accident = jiff::Timestamp::now().to_string();
     old.ok(&["delete-key", "shop/sessions", "own"]);
     back_up();
-    let restore = ["restore", "--from", &archive, "--at", &before_the_accident, "--exact", "--yes"];
+    let restore = ["restore", "--from", &archive, "--at", &before_the_accident, "--yes"];
 
     let new = Cluster::another(1);
     let text = new.ok(&restore);
     assert!(text.contains("the cluster's clock was late"), "{text}");
     assert!(text.contains("deleted once expiry is on: 2."), "{text}");
+    assert_eq!(sessions(&new, "linearizable"), 0);
     assert_eq!(survivors(&new), [2, 2]);
     let command = text.lines().find(|line| line.contains("--expiry=on")).expect("a command");
     new.paste_ok(command);

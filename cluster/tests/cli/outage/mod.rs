@@ -66,12 +66,22 @@ fn wait_for_expiry_next_to(cluster: &Cluster, log: &str) {
     cluster.ok(&["log", "delete", &brief, "--yes"]);
 }
 
-/// The rows and the records of [`fill`] that are left once everything due has expired.
+/// The rows and the records of [`fill`] that are still stored once everything due was deleted.
 fn survivors(cluster: &Cluster) -> [usize; 2] {
-    [("scan", "shop/sessions"), ("read", "shop/orders")].map(|(command, log)| {
-        wait_for_expiry_next_to(cluster, log);
-        cluster.ok(&[command, log]).lines().count()
-    })
+    wait_for_expiry_next_to(cluster, "shop/sessions");
+    let rows = &cluster.json(&["log", "describe", "shop/sessions"])["table"]["keys"];
+    wait_for_expiry_next_to(cluster, "shop/orders");
+    let records = cluster.ok(&["read", "shop/orders"]).lines().count();
+    [rows.as_u64().expect("a number") as usize, records]
+}
+
+/// The rows of [`fill`] that a scan shows. Gets must agree with it.
+fn sessions(cluster: &Cluster, level: &str) -> usize {
+    let read = |words: &[&str]| cluster.quorate(&[words, &["--consistency", level]].concat());
+    let found = ["default", "own"].map(|key| read(&["get", "shop/sessions", key]).status.code());
+    let shown = cluster.ok(&["scan", "shop/sessions", "--consistency", level]).lines().count();
+    assert_eq!(found, [Some(if shown == 0 { 6 } else { 0 }); 2]);
+    shown
 }
 
 fn wait_for_alarm(cluster: &Cluster, words: &str) {
@@ -89,12 +99,14 @@ fn after_an_outage_dates_are_right_at_once_and_nothing_has_aged() {
     fill(&cluster);
     clock.set(3);
     cluster.restart_in(clock.variables());
+    assert_eq!(sessions(&cluster, "linearizable"), 0);
     let preview =
         cluster.json(&["log", "retention", "shop/orders", "--max-age", "1d", "--dry-run"]);
     assert_eq!(preview["first_kept_offset"], 0, "{preview}");
     assert_eq!(days_ahead_of_a_new_record(&cluster), 3);
     assert_eq!(cluster.ok(&["read", "orders", "--from", "1h"]), "a\n");
     assert_eq!(survivors(&cluster), [2, 2]);
+    cluster.ok(&["put", "shop/sessions", "own", "y", "--if-absent"]);
 }
 
 #[test]
@@ -159,6 +171,12 @@ fn a_running_node_follows_its_corrected_clock_but_a_year_has_to_be_accepted() {
     wait_for_alarm(&cluster, "clock accept");
     assert!(cluster.fails(&["clock", "accept"], 1).contains("--yes"));
     assert_eq!(days_ahead_of_a_new_record(&cluster), 3);
+    for key in ["default", "own"] {
+        cluster.ok(&["put", "shop/sessions", key, "renewed"]);
+    }
+    for level in ["eventual", "linearizable"] {
+        assert_eq!(sessions(&cluster, level), 2, "a jump that waits hides no row");
+    }
     assert_eq!(cluster.json(&["clock", "accept", "--yes"])["accepted_groups"][0], 0);
     assert_eq!(days_ahead_of_a_new_record(&cluster), 365);
     assert_eq!(survivors(&cluster), [2, 2]);
@@ -175,6 +193,7 @@ fn a_leader_whose_clock_is_ahead_moves_no_date_and_ends_no_credential() {
     let certificate = path("certs/client-shop.pem");
     let key = path("certs/client-shop.key");
     cluster.ok(&["access", "token", "shop", "--valid", "4h", "--save", &token]);
+    fill(&cluster);
     cluster.ok(&["cert", "client", "shop", "--days", "1", "--dir", &path("certs")]);
     clock.set(3);
     cluster.restart_node_in(1, clock.variables());
@@ -184,6 +203,10 @@ fn a_leader_whose_clock_is_ahead_moves_no_date_and_ends_no_credential() {
     });
 
     assert_eq!(days_ahead_of_a_new_record(&cluster), 0);
+    for level in ["eventual", "linearizable"] {
+        let get = ["get", "shop/sessions", "own", "--consistency", level];
+        assert_eq!(cluster.ok(&[&get[..], &["--node", &cluster.address(1)]].concat()), "x\n");
+    }
     let read = ["read", "orders", "--node", &cluster.address(1)];
     for credentials in [
         vec![("QUORATE_TOKEN_FILE", token)],

@@ -137,5 +137,6 @@ fn times_to_live_return_with_rows_and_with_records() {
     assert_eq!(copy.info(), TestTable(&cluster, "t").info());
     assert_eq!(document(&cluster, "get r/t a"), document(&cluster, "get t a"));
     ok(&cluster, "log table-limits r/t --default-ttl 1ms --yes");
-    cluster.wait("expiry", |_| copy.words() == "a=1 c=1");
+    cluster.wait("the deletion", |_| copy.info()["keys"] == 2);
+    assert_eq!(copy.words(), "a=1 c=1");
 }

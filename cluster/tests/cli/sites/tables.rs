@@ -264,5 +264,6 @@ fn a_mirror_gets_expiry_from_its_source_until_a_switch() {
     let copy = TestTable(&us, "t");
     assert_eq!(copy.info(), info);
     us.ok(&["log", "table-limits", "t", "--default-ttl", "1ms", "--yes"]);
-    us.wait("expiry at the new source", |_| copy.words() == "kept=1");
+    us.wait("the deletion at the new source", |_| copy.info()["keys"] == 1);
+    assert_eq!(copy.words(), "kept=1");
 }
