@@ -56,10 +56,9 @@ Examples:
   echo 'sale 17' | quorate append sales --outbox till   # also without a cluster
   quorate append sales --outbox till < /dev/null        # only deliver
 
-Text. Each line becomes a record, byte for byte, without its line feed. UTF-16 with a byte order \
-mark is converted to UTF-8. With --key-separator, a byte order mark and the carriage return of \
-Windows line ends are left out, and a line without the separator becomes a record without a key. \
-A table refuses such a line, unless it is blank.
+Text. Each line becomes a record, without its line end (LF or CRLF). A byte order mark is removed, \
+and UTF-16 that has one is converted to UTF-8. --encoding raw keeps every byte but the line feeds. \
+With --key-separator, blank lines are skipped, and a line without the separator is refused.
 
 CSV. With --format csv, each row becomes a JSON object of strings, and --key-field names the key's \
 column. For a file of keys and values without column names, use --format csv --key-separator ','.
@@ -210,9 +209,10 @@ fn parse_due_time(text: &str) -> Result<SystemTime, String> {
 /// How a file becomes records.
 #[derive(Debug, Args)]
 pub struct InputArgs {
-    /// How the input is divided into records
-    #[arg(long, value_enum, default_value_t)]
-    pub format: Framing,
+    /// How the input is divided into records [default: lines, unless they look like pretty-printed JSON
+    /// or quoted CSV, which are refused]
+    #[arg(long, value_enum)]
+    pub format: Option<Framing>,
     /// Split each record at the first occurrence of this text: the key is before it, the value after
     /// it. \t is a tab; \n, \r, \0, \\ and \xNN work too
     #[arg(long, value_name = "TEXT", value_parser = parse_separator)]

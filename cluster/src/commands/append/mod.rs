@@ -79,19 +79,8 @@ pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(
     if created {
         output.note(&format!("created the log {}", args.log));
     }
-    let asking = client.with_timeout(global.append_timeout());
-    let for_table = !created && options::has_lines_for_table(args, &asking).await?;
-    let run = Run {
-        args,
-        framing,
-        for_table,
-        created,
-        global,
-        output,
-        client,
-        waits,
-        notices: RefCell::default(),
-    };
+    let run =
+        Run { args, framing, created, global, output, client, waits, notices: RefCell::default() };
     if let Some(when) = args.when() {
         return run.schedule(when, source).await;
     }
@@ -145,26 +134,23 @@ impl Waits {
 struct Run<'a> {
     args: &'a AppendArgs,
     framing: Framing,
-    /// Whether the input is lines with keys, and the log is a table.
-    for_table: bool,
     /// Whether this run created the log.
     created: bool,
     global: &'a Global,
     output: Output,
     client: Client,
     waits: Arc<Waits>,
-    /// The notices about the input that were printed.
+    /// The notices that were printed.
     notices: RefCell<Vec<String>>,
 }
 
 impl Run<'_> {
     /// The batches of an input.
     fn input(&self, source: Source, rule: BatchRule) -> Input {
-        let batches = options::batches(&self.args.input, self.framing, source, rule);
-        if self.for_table { batches.for_table() } else { batches }
+        options::batches(&self.args.input, self.framing, source, rule)
     }
 
-    /// Prints a notice about the input, unless an earlier pass over the input did.
+    /// Prints a notice, unless it was printed already.
     fn notice(&self, notice: &str) {
         let mut printed = self.notices.borrow_mut();
         if printed.iter().any(|earlier| earlier == notice) {
@@ -189,14 +175,14 @@ impl Run<'_> {
         let read = move || Ok((input.next_batch()?, input.next_batch()?.is_some()));
         let read = tokio::task::spawn_blocking(read).await;
         let read = read.map_err(|e| Failure::refused(format!("reading the input failed: {e}")))?;
-        let (batch, more) = read.map_err(|e| Stop::input(&e, &name).into_failure())?;
+        let (batch, more) =
+            read.map_err(|e| invalid_input(Stop::input(&e, &name).into_failure(), 0, None))?;
         if more {
             return Err(Failure::refused(format!("{name} is too large for --expected-offset")).advise(
                 "it appends one record, or one batch of at most 1MiB; split the input, and append the parts in turn",
             ));
         }
         let Some(batch) = batch else { return Err(Failure::refused(format!("{name} is empty"))) };
-        batch.notices.iter().for_each(|notice| self.notice(notice));
         let options = AppendOptions {
             expected_offset: Some(expected),
             writer_epoch: self.args.writer_epoch,
@@ -301,20 +287,7 @@ impl Run<'_> {
 
     fn sum_up(&self, tally: &Tally, id: Option<ProducerId>) -> Result<(), Failure> {
         options::explain_no_rows(&self.args.input, tally.records(), self.output);
-        tally.write(&self.args.log, id, self.created, &self.notices.borrow(), self.output)?;
-        let Some(separator) = &self.args.input.key_separator else { return Ok(()) };
-        match (tally.keyed(), tally.records() - tally.keyed()) {
-            // The notice has named the only one.
-            (_, 0) | (1.., 1) => {}
-            (0, _) => self.output.note(&format!(
-                "no record has a key: the separator \"{separator}\" does not occur in the input"
-            )),
-            (_, without) => self.output.note(&format!(
-                "{} records have no key: they lack the separator \"{separator}\"",
-                units::grouped(without)
-            )),
-        }
-        Ok(())
+        tally.write(&self.args.log, id, self.created, &self.notices.borrow(), self.output)
     }
 
     /// Adds to the failure what was appended, and how to continue.
@@ -328,7 +301,7 @@ impl Run<'_> {
                      one, use another --producer-id or none",
                 );
             }
-            Stop::Input(failure) => return invalid_input(failure, tally, id),
+            Stop::Input(failure) => return invalid_input(failure, tally.records(), id),
             Stop::Failed(failure) => failure,
         };
         if failure.exit == Exit::Ok || failure.exit == Exit::Usage {
@@ -360,23 +333,21 @@ impl Run<'_> {
     }
 }
 
-/// The failure for an invalid record. The records before it were appended.
-fn invalid_input(failure: Failure, tally: &Tally, id: Option<ProducerId>) -> Failure {
-    let before = match tally.records() {
+/// The failure for an invalid record. `appended` records before it are in the log.
+fn invalid_input(failure: Failure, appended: u64, id: Option<ProducerId>) -> Failure {
+    let before = match appended {
         0 => "nothing was appended".to_owned(),
         1 => "the record before it is in the log".to_owned(),
         n => format!("the {} records before it are in the log", units::grouped(n)),
     };
     let what = format!("{}; {before}", failure.what);
-    if failure.advice.is_some() {
-        return Failure { what, ..failure };
-    }
+    let remedy = failure.advice.as_deref().unwrap_or("correct or remove it");
     let advice = match id {
-        _ if tally.records() == 0 => "correct or remove it, and run the same command".to_owned(),
-        Some(id) => format!(
-            "correct or remove it, and append the rest with the same command and --producer-id {id}"
-        ),
-        None => "correct or remove it, and append the input from there on".to_owned(),
+        _ if appended == 0 => remedy.to_owned(),
+        Some(id) => {
+            format!("{remedy}, and append the rest with the same command and --producer-id {id}")
+        }
+        None => format!("{remedy}, and append the input from there on"),
     };
     Failure { what, ..failure }.advise(advice)
 }

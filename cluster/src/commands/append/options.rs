@@ -1,13 +1,12 @@
 //! Checks and applies the options that turn an input into records.
 
-use quorate_client::{Client, Consistency, ErrorKind};
 use quorate_kit::{
     exit::Failure,
     input::{
+        ambiguous::Reading,
         batches::{BatchRule, Batches},
         csv::{self, CsvArgs},
-        encoding::{Encoding, Text},
-        notices::Notices,
+        encoding::{self, Encoding},
         record::Form,
         source::Source,
         split::{Framing, Splitter},
@@ -15,28 +14,7 @@ use quorate_kit::{
     output::Output,
 };
 
-use crate::args::{AppendArgs, InputArgs};
-
-/// Whether lines with a key separator are known to go into a table.
-///
-/// # Errors
-/// The cluster doesn't answer.
-pub async fn has_lines_for_table(args: &AppendArgs, client: &Client) -> Result<bool, Failure> {
-    if args.input.key_separator.is_none()
-        || args.input.format != Framing::Lines
-        || args.outbox.is_some()
-    {
-        return Ok(false);
-    }
-    match client.describe_log(&args.log, &Consistency::linearizable()).await {
-        Ok((log, _)) => Ok(log.table.is_some()),
-        // The append may still be allowed, and otherwise has the better message.
-        Err(error) if matches!(error.kind(), ErrorKind::NotAllowed | ErrorKind::LogNotFound) => {
-            Ok(false)
-        }
-        Err(error) => Err(error.into()),
-    }
-}
+use crate::args::InputArgs;
 
 /// Where a row of CSV has its key. [`framing`] has checked the separator.
 fn csv_key(args: &InputArgs) -> csv::Key {
@@ -47,10 +25,10 @@ fn csv_key(args: &InputArgs) -> csv::Key {
     }
 }
 
-/// A CSV file of one row has no batch that could carry the notice about its columns.
+/// Says why a CSV file of one row has no records.
 pub fn explain_no_rows(args: &InputArgs, records: u64, output: Output) {
     let expects_names = args.key_separator.is_none() && args.csv.columns.is_empty();
-    if args.format == Framing::Csv && expects_names && records == 0 {
+    if args.format == Some(Framing::Csv) && expects_names && records == 0 {
         output.note("the first row of CSV names the columns; if it is data, use --columns");
     }
 }
@@ -72,7 +50,7 @@ fn check_csv(args: &InputArgs) -> Result<(), Failure> {
 /// # Errors
 /// The options contradict each other.
 pub fn framing(args: &InputArgs) -> Result<Framing, Failure> {
-    match args.format {
+    match args.format.unwrap_or_default() {
         Framing::Csv => check_csv(args).map(|()| Framing::Csv),
         _ if args.csv != CsvArgs::default() => {
             Err(Failure::usage("--delimiter, --columns and --skip-lines are for CSV")
@@ -105,24 +83,23 @@ pub fn batches(
     let form = Form::new(framing, separator, args.key_field.clone());
     let is_text = match framing {
         Framing::Lines | Framing::Null | Framing::Json | Framing::Documents | Framing::Csv => true,
-        Framing::Whole => form.is_text(),
+        Framing::Whole => separator.is_some(),
         Framing::LenPrefixed => false,
     };
     let encoding = match args.encoding {
         Encoding::Auto if !is_text => Encoding::Raw,
         encoding => encoding,
     };
-    let text = match framing.is_json() {
-        true => Text::of_json(source.reader, encoding),
-        false => Text::new(source.reader, encoding, form.is_text()),
+    let reading = match args.format {
+        _ if framing != Framing::Lines || encoding == Encoding::Raw => Reading::Exact,
+        Some(_) => Reading::Lines,
+        None => Reading::PresumedLines,
     };
-    let mut notices = Notices::new(source.name, framing, encoding, args.key_separator.clone());
-    let mut text = text.boxed();
+    let mut text = encoding::text(source.reader, encoding);
     if framing == Framing::Csv {
-        text = csv::to_json(text, args.csv.clone(), csv_key(args), notices.sender());
+        text = csv::to_json(text, args.csv.clone(), csv_key(args));
     }
     Batches::new(Splitter::new(text, framing), form, rule)
-        .checking_encoding(encoding)
-        .with_notices(notices)
+        .with_reading(reading)
         .with_headers(args.headers.clone())
 }

@@ -232,7 +232,6 @@ impl Run<'_> {
             let Ok(batch) = timeout(POLL, queue.recv()).await else { continue };
             let Some(batch) = batch else { return Ok(last) };
             let batch = batch.map_err(|error| Stop::input(&error, &name).into_failure())?;
-            batch.notices.iter().for_each(|notice| self.notice(notice));
             let mut staged = outbox.take().await.map_err(failed)?.stage(batch.batch.clone()).await;
             if matches!(staged, Err(OutboxError::Full { .. })) {
                 self.deliver(outbox, &Progress::none()).await.map_err(failed)?;

@@ -95,8 +95,6 @@ pub struct Pump<'a> {
     pub tally: &'a RefCell<Tally>,
     /// Shows them.
     pub progress: &'a Progress,
-    /// Prints a notice about the input.
-    pub notice: &'a dyn Fn(&str),
     /// When it becomes true, nothing more is sent. Outstanding answers are still waited for.
     pub stopped: watch::Receiver<bool>,
 }
@@ -157,7 +155,6 @@ impl Pump<'_> {
             };
             let Some(batch) = next else { return Ok(batches) };
             let batch = batch.map_err(|e| Stop::input(&e, name))?;
-            batch.notices.iter().for_each(|notice| (self.notice)(notice));
             batches += 1;
             let known = self.begin.known.is_some_and(|known| batch.sequence < known);
             let sent = Sent::of(&batch, known);

@@ -59,11 +59,13 @@ impl Run<'_> {
                 next = queue.recv() => next.transpose(),
                 why = &mut signal => return Err(self.explain_scheduled(why, scheduled, false)),
             };
-            let unreadable = |error| {
-                self.explain_scheduled(Stop::input(&error, &name).into_failure(), scheduled, false)
+            let unreadable = |error| match Stop::input(&error, &name).into_failure() {
+                failure if scheduled == 0 => {
+                    Failure { what: format!("{}; nothing was scheduled", failure.what), ..failure }
+                }
+                failure => self.explain_scheduled(failure, scheduled, false),
             };
             let next = next.map_err(unreadable)?;
-            next.iter().flat_map(|batch| &batch.notices).for_each(|notice| self.notice(notice));
             let batch = match (next, &self.args.id) {
                 (Some(batch), None) => batch,
                 (Some(batch), Some(_)) if batch.records == 1 && only.is_none() => {

@@ -58,7 +58,7 @@ struct Summary<'a> {
     records_per_s: f64,
     /// The longest time without an acknowledgement.
     longest_pause_ms: u128,
-    /// What may be a mistake in the input.
+    /// What went wrong without stopping the append.
     notices: &'a [String],
 }
 
@@ -91,11 +91,6 @@ impl Tally {
     /// Records that are in the log, including those of an earlier run.
     pub fn records(&self) -> u64 {
         self.records
-    }
-
-    /// How many of them have a key.
-    pub fn keyed(&self) -> u64 {
-        self.keyed
     }
 
     /// Records that were sent and not answered, so that they may be in the log.

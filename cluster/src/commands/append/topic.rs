@@ -85,10 +85,7 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
         max_records: BATCH_RECORDS,
         eager: source.len.is_none(),
     };
-    let input = options::batches(&args.input, framing, source, rule);
-    let has_rows =
-        topic.is_table() && framing == Framing::Lines && args.input.key_separator.is_some();
-    let mut input = if has_rows { input.for_table() } else { input };
+    let mut input = options::batches(&args.input, framing, source, rule);
     let mut produced = Produced { rest: rest.clone(), ..Produced::default() };
     let mut unfinished = None;
     if let Some(rest) = rest {
@@ -119,7 +116,6 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
                 None => break Ok(()),
             },
         };
-        batch.notices.iter().for_each(|notice| progress.note(output, notice));
         let mut sending = std::pin::pin!(produced.send(&client, &mut topic, &batch, output));
         tokio::select! {
             sent = &mut sending => if let Err(error) = sent {

@@ -128,7 +128,11 @@ impl Merge<'_> {
             eager: false,
         };
         let mut input = self.run.input(source, rule.clone());
-        while let Some(changes) = self.next_changes(&mut input, &file)? {
+        let unwritten = |failure: Failure| Failure {
+            what: format!("{}; nothing was written", failure.what),
+            ..failure
+        };
+        while let Some(changes) = self.next_changes(&mut input, &file).map_err(unwritten)? {
             for change in changes {
                 // A slice would keep its whole batch in memory.
                 let key = Bytes::copy_from_slice(&change.key);
@@ -155,7 +159,6 @@ impl Merge<'_> {
         let next = block_in_place(|| input.next_batch());
         let next = next.map_err(|error| Stop::input(&error, file).into_failure())?;
         let Some(next) = next else { return Ok(None) };
-        next.notices.iter().for_each(|notice| self.run.notice(notice));
         let batch = read_batch(StoredBatch {
             first_offset: next.first_record,
             count: next.records,

@@ -201,7 +201,6 @@ impl Work<'_> {
             rate: args.rate,
             tally: self.tally,
             progress: self.progress,
-            notice: &|notice| self.run.notice(notice),
             stopped: self.stopped.clone(),
         };
         pump.run(input, name).await

@@ -9,8 +9,10 @@ use super::{ambiguous::Ambiguous, compressed, split::READ_BYTES};
 pub enum Encoding {
     /// UTF-8, or UTF-16 with a byte order mark
     #[default]
-    #[value(alias = "utf-8")]
     Auto,
+    /// The same, also with --format whole
+    #[value(name = "utf-8")]
+    Utf8,
     /// UTF-16, little endian, which Windows calls Unicode
     #[value(name = "utf-16le")]
     Utf16Le,
@@ -28,7 +30,7 @@ impl Encoding {
     /// What an input without a byte order mark is converted from.
     pub(super) fn converted(self) -> Option<&'static quorate_text::Encoding> {
         match self {
-            Self::Auto | Self::Raw => None,
+            Self::Auto | Self::Utf8 | Self::Raw => None,
             Self::Utf16Le => Some(quorate_text::UTF_16LE),
             Self::Utf16Be => Some(quorate_text::UTF_16BE),
             Self::Windows1252 => Some(quorate_text::WINDOWS_1252),

@@ -171,9 +171,10 @@ impl Values {
         let mut stream = Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
         let parsed = stream.next();
         let length = stream.byte_offset();
-        let may_lack_digits = length == bytes.len() && bytes[length - 1].is_ascii_digit();
+        // Only the next byte shows where a number or a word ends.
+        let may_continue = length == bytes.len() && bytes[length - 1].is_ascii_alphanumeric();
         match parsed {
-            Some(Ok(_)) if !may_lack_digits => Ok(Some(length)),
+            Some(Ok(_)) if !may_continue => Ok(Some(length)),
             _ if !is_final => Ok(None),
             Some(Err(error)) => Err(SyntaxError {
                 location: self.location(),
