@@ -1,7 +1,8 @@
 //! The JSON bodies of requests that carry no records, and the types that several of them have.
 
-use std::ops::Range;
+use std::{borrow::Cow, ops::Range};
 
+use axum::body::Bytes;
 use quorate_client::{CursorMode, CursorPlace};
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 
@@ -20,10 +21,22 @@ const LIMIT: Limit = Limit { max_bytes: 64 << 10, exceeded: ("MAX_SETTINGS_BYTES
 /// # Errors
 /// It is not `what`.
 pub async fn read<T: DeserializeOwned>(upload: &mut Upload, what: &str) -> Result<T, Problem> {
-    parse(&upload.read(LIMIT).await?, shape::PLAIN, what)
+    parse(&text(&upload.read(LIMIT).await?)?, shape::PLAIN, what)
 }
 
-/// The same for a body that was read already.
+/// The body in UTF-8, without a byte order mark.
+///
+/// # Errors
+/// It is not text.
+pub fn text(body: &Bytes) -> Result<Bytes, Problem> {
+    match quorate_text::decode(body, None) {
+        Ok(Cow::Borrowed(text)) => Ok(body.slice_ref(text.as_bytes())),
+        Ok(Cow::Owned(text)) => Ok(text.into()),
+        Err(why) => Err(Problem::invalid(format!("the body can't be read as text: {why}"))),
+    }
+}
+
+/// Parses a body's [`text`].
 ///
 /// # Errors
 /// It is not `what`.
@@ -33,7 +46,7 @@ pub fn parse<'a, T: Deserialize<'a>>(
     what: &str,
 ) -> Result<T, Problem> {
     shape.check(body)?;
-    let parsed = match body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii() {
+    let parsed = match body.trim_ascii() {
         [] => serde_json::from_slice(b"{}").map_err(|why| why.to_string()),
         text @ [b'{', ..] => serde_json::from_slice(text).map_err(|why| why.to_string()),
         _ => Err("it must be a JSON object".to_owned()),

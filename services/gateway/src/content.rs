@@ -1,6 +1,6 @@
 //! From the body of a request to a batch of records. The content type says how to divide it.
 
-use std::{borrow::Cow, io::Read as _};
+use std::borrow::Cow;
 
 use axum::{
     body::Bytes,
@@ -8,11 +8,12 @@ use axum::{
 };
 use quorate_client::{Batch, BatchBuilder, MAX_BATCH_BYTES, MAX_RECORD_BYTES, Record};
 use quorate_kit::input::{
+    ambiguous::Reading,
     document::{self, KeyField},
-    encoding::{Encoding, Text, unmarked_utf16},
+    encoding::without_carriage_return,
     json::{self, JsonError},
     record::InputRecord,
-    scanner::{Location, Scanner},
+    values::{Location, Values},
 };
 
 use super::{problem::Problem, shape, upload::Limit};
@@ -166,7 +167,14 @@ impl Content {
             Kind::Raw => take(Record::new(body).into())?,
             Kind::Text => {
                 for (location, line) in lines(&self.text(&body)?) {
-                    push(location, Ok(Record::new(Bytes::copy_from_slice(line)).into()))?;
+                    let record = Record::new(Bytes::copy_from_slice(line));
+                    if location.line == 1 {
+                        Reading::Lines.check_first(&record).map_err(|why| {
+                            Problem::invalid(format!("{location}: {why}"))
+                                .advise("end lines with \\n or \\r\\n, or send the records in JSON")
+                        })?;
+                    }
+                    push(location, Ok(record.into()))?;
                 }
             }
             Kind::Json { .. } => {
@@ -176,7 +184,7 @@ impl Content {
                         .map_err(|problem| problem.at(&location.to_string()))?;
                     push(location, json::record(value, location))
                 };
-                values(Scanner::of_records(), &self.text(&body)?, each)?;
+                values(Values::of_records(), &self.text(&body)?, each)?;
             }
             Kind::Documents { lines: declared, key } => {
                 let text = self.text(&body)?;
@@ -191,7 +199,7 @@ impl Content {
                 if *declared && key.is_none() && filled().next().is_some_and(is_json) {
                     filled().try_for_each(|(location, line)| each(location, line))?;
                 } else {
-                    values(Scanner::of_documents(), &text, each)?;
+                    values(Values::of_documents(), &text, each)?;
                 }
             }
         }
@@ -201,19 +209,24 @@ impl Content {
     /// The body as text, without a byte order mark.
     fn text<'a>(&self, body: &'a [u8]) -> Result<Cow<'a, str>, Problem> {
         let encoding = match self.charset.as_str() {
-            "" | "utf-16" => Encoding::Auto,
-            "utf-8" | "utf8" | "us-ascii" => Encoding::Utf8,
-            "utf-16le" => Encoding::Utf16Le,
-            "utf-16be" => Encoding::Utf16Be,
+            "" | "utf-8" | "utf8" | "us-ascii" | "utf-16" => None,
+            "utf-16le" => Some(quorate_text::UTF_16LE),
+            "utf-16be" => Some(quorate_text::UTF_16BE),
             // Some HTTP libraries declare one of these by default, whatever they send.
-            name if extends_ascii(name) && body.is_ascii() => Encoding::Utf8,
+            name if extends_ascii(name) && body.is_ascii() => None,
             name => {
                 let only = if extends_ascii(name) { " unless it is all ASCII" } else { "" };
                 return Err(unsupported(format!("text in {name} is not supported{only}"))
                     .advise("send it in UTF-8, with charset=utf-8"));
             }
         };
-        decoded(body, encoding, self.kind != Kind::Text)
+        quorate_text::decode(body, encoding).map_err(|why| {
+            Problem::invalid(format!("the body can't be read as text: {why}")).advise(
+                "for UTF-16 without a byte order mark, add ; charset=utf-16le or utf-16be to the \
+                 Content-Type; other bytes can be sent as value_base64 in JSON, or as one record with \
+                 Content-Type: application/octet-stream",
+            )
+        })
     }
 }
 
@@ -224,19 +237,18 @@ fn extends_ascii(charset: &str) -> bool {
 
 /// Calls `each` with every JSON value of `text`.
 fn values(
-    mut scanner: Scanner,
+    mut values: Values,
     text: &str,
     mut each: impl FnMut(Location, &[u8]) -> Result<(), Problem>,
 ) -> Result<(), Problem> {
     let mut rest = text.as_bytes();
     loop {
-        rest = &rest[scanner.skip(rest)..];
-        let found =
-            scanner.find(rest, true).map_err(|error| Problem::invalid(error.to_string()))?;
+        rest = &rest[values.skip(rest)..];
+        let found = values.find(rest, true).map_err(|error| Problem::invalid(error.to_string()))?;
         let Some(length) = found else { return Ok(()) };
         let (value, after) = rest.split_at(length);
-        each(scanner.location(), value)?;
-        scanner.pass(value);
+        each(values.location(), value)?;
+        values.pass(value);
         rest = after;
     }
 }
@@ -268,59 +280,8 @@ fn malformed(error: &JsonError, location: Location) -> Problem {
 /// The lines, without their ends, which are `\n` or `\r\n`.
 fn lines(text: &str) -> impl Iterator<Item = (Location, &[u8])> {
     let lines = text.split_inclusive('\n').map(|line| line.strip_suffix('\n').unwrap_or(line));
-    let lines = lines.map(|line| line.strip_suffix('\r').unwrap_or(line).as_bytes());
+    let lines = lines.map(|line| without_carriage_return(line.as_bytes()));
     (1..).map(Location::of_line).zip(lines)
-}
-
-fn decoded(body: &[u8], encoding: Encoding, json: bool) -> Result<Cow<'_, str>, Problem> {
-    let named = !matches!(encoding, Encoding::Auto | Encoding::Utf8);
-    let marked = matches!(body, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
-    if !(json || named || marked)
-        && let Some(found) = unmarked(body)
-    {
-        let name = found.name();
-        let message = format!("this seems to be {name} without a byte order mark");
-        return Err(Problem::invalid(message).advise(format!(
-            "add ; charset={name} to the Content-Type; application/octet-stream appends the bytes \
-             unchanged, as one record"
-        )));
-    }
-    // Most bodies need no conversion, and so no copy.
-    if !named
-        && !body.iter().take(4).any(|byte| *byte == 0)
-        && let Ok(text) = std::str::from_utf8(body)
-    {
-        return Ok(text.strip_prefix('\u{feff}').unwrap_or(text).into());
-    }
-    let mut text =
-        if json { Text::of_json(body, encoding) } else { Text::new(body, encoding, true) };
-    let mut bytes = Vec::with_capacity(body.len());
-    if let Err(why) = text.read_to_end(&mut bytes) {
-        let why = why.to_string();
-        // The rest is about an option of the command line.
-        let why = why.split("; --").next().unwrap_or_default();
-        return Err(Problem::invalid(format!("the body can't be read as text: {why}")));
-    }
-    String::from_utf8(bytes).map(Cow::Owned).map_err(|why| {
-        let at = why.utf8_error().valid_up_to();
-        let line = 1 + memchr::memchr_iter(b'\n', &why.as_bytes()[..at]).count();
-        Problem::invalid(format!("the text is not UTF-8: see line {line}, byte {at} of the body")).advise(
-            "save it as UTF-8; other bytes can be sent as value_base64 in JSON, or as one record with \
-             Content-Type: application/octet-stream",
-        )
-    })
-}
-
-/// Whether the first line is UTF-16 without a byte order mark.
-fn unmarked(body: &[u8]) -> Option<Encoding> {
-    match memchr::memchr(b'\n', body) {
-        Some(end) => unmarked_utf16(&body[..end], body.get(end + 1).copied()),
-        // As if a line end followed, in either byte order.
-        None if body.contains(&0) => {
-            unmarked_utf16(body, Some(0)).or_else(|| unmarked_utf16(&[body, &[0]].concat(), None))
-        }
-        None => None,
-    }
 }
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ fn the_same_records_in_every_form() {
         ("application/json", "[\"größer\", {\"value\": \"zwei\"}]".into()),
         ("application/json", "\u{feff}[\r\n\"größer\",\r\n\"zwei\"]\r\n".into()),
         ("application/json", utf16("[\"größer\",\"zwei\"]", true)),
-        ("application/json", utf16("[\"größer\",\"zwei\"]", false)),
+        ("application/json; charset=utf-16le", utf16("[\"größer\",\"zwei\"]", false)),
         (
             "application/x-ndjson",
             "\u{feff}\"größer\"\r\n\r\n{\"value_base64\":\"endlaQ==\"}".into(),
@@ -81,16 +81,18 @@ fn documents_are_records_as_they_are() {
 #[test]
 fn what_is_wrong_is_named() {
     let latin1 = b"eins\ngr\xf6\xdfer\n";
-    let table: [(&str, &[u8], &str); 19] = [
+    let table: [(&str, &[u8], &str); 21] = [
         ("text/plain", b"", "there is no record"),
         ("application/json", b"[]", "there is no record"),
         ("application/octet-stream", b"", "there is no record"),
-        ("text/plain", latin1, "not UTF-8: see line 2, byte 7"),
-        ("application/json", b"[\"gr\xf6\"]", "not UTF-8: see line 1"),
-        ("text/plain", &utf16("hi\n", false), "this seems to be utf-16le"),
+        ("text/plain", latin1, "line 2 is not UTF-8"),
+        ("application/json", b"[\"gr\xf6\"]", "line 1 is not UTF-8"),
+        ("text/plain", &utf16("hi\n", false), "may be UTF-16 without a byte order mark"),
+        ("application/json", &utf16("[1]", false), "may be UTF-16 without a byte order mark"),
+        ("text/plain", b"a\rb\r", "line 1: it has a carriage return"),
         ("text/plain; charset=utf-8", &utf16("hi", false), "charset=utf-16le"),
-        ("text/plain", b"\xff\xfeh", "ends in the middle of a character"),
-        ("text/plain", b"\xff\xfe\0\0h\0\0\0", "it is UTF-32"),
+        ("text/plain", b"\xff\xfeh", "line 1 is not valid UTF-16LE"),
+        ("text/plain", b"\xff\xfe\0\0h\0\0\0", "UTF-32"),
         ("text/plain; charset=latin1", latin1, "latin1 is not supported unless it is all ASCII"),
         ("application/x-www-form-urlencoded", b"x", "--data-binary"),
         ("image/png", b"x", "image/png is not supported"),
