@@ -188,7 +188,8 @@ fn parse(
     content: &Content,
     key: Option<ProducerId>,
 ) -> Result<Parsed, Problem> {
-    let Request { parts, acknowledgements } = body::parse(body, shape::PARTS, "an atomic append")?;
+    let body = body::text(body)?;
+    let Request { parts, acknowledgements } = body::parse(&body, shape::PARTS, "an atomic append")?;
     let logs = parts.iter().map(|part| part.log.clone()).collect();
     let is_single_topic = matches!(&parts[..], [part] if part.topic) && acknowledgements.is_empty();
     let repeatable = key.is_some()

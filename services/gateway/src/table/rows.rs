@@ -57,8 +57,8 @@ enum Key {
     Fields { key: Option<String>, key_base64: Option<String> },
 }
 
-fn keys(body: &[u8]) -> Result<Vec<Bytes>, Problem> {
-    let Lookup { keys } = body::parse(body, shape::PLAIN, "a lookup")?;
+fn keys(body: &Bytes) -> Result<Vec<Bytes>, Problem> {
+    let Lookup { keys } = body::parse(&body::text(body)?, shape::PLAIN, "a lookup")?;
     let bytes = |(number, key): (usize, Key)| match key {
         Key::Text(text) => Ok(text.into()),
         Key::Fields { key, key_base64 } => {
