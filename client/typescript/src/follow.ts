@@ -13,7 +13,7 @@ export type Change =
   /** A scan is complete: the changes so far result in the table as of this bookmark. */
   | { type: "synced"; bookmark: string };
 
-/** Which rows to follow. By default, the first scan meets the log's read level, and later changes may lag. */
+/** Which rows to follow. By default, scans and changes meet the log's read level. */
 export interface FollowOptions extends GetOptions {
   prefix?: Content;
 }

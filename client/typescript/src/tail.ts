@@ -36,7 +36,7 @@ interface WireState {
 export interface TailOptions extends Start {
   /** Continue after the record with this id. */
   after?: string;
-  /** How fresh the gateway has to prove its view to be. Default: `"any"`. */
+  /** How fresh the gateway has to prove its view to be. Default: the log's read level. */
   maxStalenessMs?: number | "any";
   /** Start only when the log has reached this bookmark, of an append or of a read at any site. */
   bookmark?: string;

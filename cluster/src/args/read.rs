@@ -126,7 +126,7 @@ pub struct TailArgs {
     pub compacted: bool,
     /// How fresh the node must prove its data to be, once a second: linearizable, bounded:TIME (at
     /// most that old: bounded:500ms), eventual (no proof), or log (the log's own level)
-    #[arg(long, value_name = "LEVEL", default_value = "eventual", value_parser = parse_consistency)]
+    #[arg(long, value_name = "LEVEL", default_value = "log", value_parser = parse_consistency)]
     pub consistency: Consistency,
     /// Wait until the log has reached this bookmark, which an append or a read at any site has reported
     #[arg(long, value_name = "INCARNATION:OFFSET")]

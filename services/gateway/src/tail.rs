@@ -113,7 +113,7 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     let mut skips_compacted = false;
     let (mut start, on_trimmed) = (read::start(call)?, read::on_trimmed(call)?);
     let mut incarnation = call.incarnation()?;
-    let mut consistency = call.consistency(Consistency::eventual())?;
+    let mut consistency = call.consistency(Consistency::of_log())?;
     if let Some(id) = resumed {
         (start, incarnation) = (Some(Start::From(id.next_offset)), Some(id.incarnation));
     } else if let Some(Start::Since(ms)) = start {
@@ -155,7 +155,7 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     let Some(newest) = newest(&consistency, call.bookmark()?, &error) else {
         return Err(error.into());
     };
-    // Only the beginning has to be that new: otherwise the tail would end whenever there is no quorum.
+    // Only the beginning has to be that new. The tail keeps its own level.
     let (_, header) = client.describe_log(&call.log, &newest).await?;
     let position = Position::from_bytes(header.position);
     let tailer = wanted(consistency.at_least(position)).open().await?;

@@ -151,7 +151,7 @@ async fn follow(Input { client, call, stopping, .. }: Input<'_>) -> Result<Respo
     let resumed = call.header(LAST_EVENT_ID, Places::from_str)?;
     let is_resumed = resumed.is_some();
     let wanted = client.topics().tail(&call.log).on_trimmed(read::on_trimmed(call)?);
-    let wanted = wanted.consistency(call.consistency(Consistency::eventual())?);
+    let wanted = wanted.consistency(call.consistency(Consistency::of_log())?);
     let start = Start::of(call, resumed)?.unwrap_or(Start::Last(0));
     let newest = call.consistency(Consistency::linearizable())?;
     let opened = async {

@@ -1,12 +1,6 @@
 //! `quorate get` and `quorate scan`.
 
-use std::{
-    collections::BTreeSet,
-    ffi::OsString,
-    fs::File,
-    io::{self, IsTerminal},
-    pin::pin,
-};
+use std::{collections::BTreeSet, ffi::OsString, fs::File, pin::pin};
 
 use bytes::Bytes;
 use futures::FutureExt as _;
@@ -19,7 +13,7 @@ use quorate_kit::{
     options::Global,
     output::{
         Output,
-        records::{RecordWriter, Show, escaped},
+        records::{RecordWriter, Show},
         units,
     },
     sdk,
@@ -50,12 +44,8 @@ pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), 
     }
     let found = partitions::rows(&client, args, &keys, &consistency, output).await?;
     let present: BTreeSet<Bytes> = found.rows.iter().map(|row| row.key.clone()).collect();
-    let for_terminal = args.format.is_none() && !output.is_json() && io::stdout().is_terminal();
     let mut writer = RecordWriter::stdout(show(args.format, output))?;
-    for mut row in found.rows {
-        if for_terminal && !is_plain_text(&row.value) {
-            row.value = escaped(&row.value).into();
-        }
+    for row in found.rows {
         writer.row(row)?;
     }
     writer.flush()?;
@@ -70,12 +60,6 @@ pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), 
     }
     let part = args.partition.map_or_else(String::new, |index| format!("partition {index} of "));
     Err(Failure::key_not_found(format!("{part}{} has no row for {}", args.log, named.join(", "))))
-}
-
-/// Whether a terminal shows the value, and takes none of it for a command.
-fn is_plain_text(value: &[u8]) -> bool {
-    let is_shown = |c: char| !c.is_control() || matches!(c, '\n' | '\t');
-    std::str::from_utf8(value).is_ok_and(|text| text.chars().all(is_shown))
 }
 
 /// Runs `quorate scan`.

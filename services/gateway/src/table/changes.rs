@@ -67,9 +67,7 @@ struct Wanted {
     client: Client,
     table: Table,
     prefix: Bytes,
-    scans: Consistency,
-    /// By default eventual, or the stream would end whenever there is no quorum.
-    tails: Consistency,
+    consistency: Consistency,
     state_interval: Duration,
 }
 
@@ -99,8 +97,7 @@ async fn changes(Input { client, call, stopping, .. }: Input<'_>) -> Result<Resp
         client: client.clone(),
         table: super::named(client, call)?,
         prefix: call.bytes("prefix")?.unwrap_or_default(),
-        scans: call.consistency(Consistency::of_log())?,
-        tails: call.consistency(Consistency::eventual())?,
+        consistency: call.consistency(Consistency::of_log())?,
         state_interval: call.query("state_interval", state_interval)?.unwrap_or(STATE_EVERY),
     };
     let resumed = call.header(LAST_EVENT_ID, Place::from_str)?;
@@ -183,7 +180,8 @@ impl Wanted {
     }
 
     async fn scan(&self, at_least: Option<Bookmark>) -> Result<Scanner, Error> {
-        let consistency = at_least.into_iter().fold(self.scans.clone(), Consistency::bookmark);
+        let consistency =
+            at_least.into_iter().fold(self.consistency.clone(), Consistency::bookmark);
         let open = |consistency| {
             self.table.scan().prefix(self.prefix.clone()).consistency(consistency).open()
         };
@@ -203,7 +201,7 @@ impl Wanted {
         // The caller decides how long to wait.
         let tail = tail.header_interval(self.state_interval).resume_timeout(None);
         let tail = tail.from_offset(from.next_offset).incarnation(from.incarnation);
-        tail.consistency(self.tails.clone().bookmark(from)).open().await
+        tail.consistency(self.consistency.clone().bookmark(from)).open().await
     }
 }
 
