@@ -187,44 +187,41 @@ fn bytes_of(file: &Path) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// A small text file as editors save it: UTF-8 or UTF-16, with or without a byte order mark.
+/// A small text file as editors save it: UTF-8, or UTF-16 with a byte order mark.
 ///
 /// # Errors
-/// It can't be read, or is larger than 1 MiB.
+/// It can't be read, is larger than 1 MiB, or is not such a text.
 pub fn plain_text(file: &Path) -> io::Result<String> {
-    let bytes = bytes_of(file)?;
-    let wide = |order: fn([u8; 2]) -> u16| {
-        let units: Vec<_> = bytes.chunks_exact(2).map(|pair| order([pair[0], pair[1]])).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let text = match bytes.as_slice() {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => wide(u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => wide(u16::from_be_bytes),
-        _ => String::from_utf8_lossy(&bytes).into_owned(),
-    };
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    Ok(quorate_text::decode(&bytes_of(file)?, None)?.into_owned())
 }
 
-/// The text of a PEM file, also if it was put together from files in several encodings, with any line ends, indented,
-/// or without a line end between two blocks.
+/// The text of a PEM file, also with any line ends, indented, or without a line end between two blocks.
 ///
 /// # Errors
-/// It can't be read, or is larger than 1 MiB.
+/// It can't be read, is larger than 1 MiB, or has parts in different encodings.
 pub fn text(file: &Path) -> io::Result<String> {
-    bytes_of(file).map(|bytes| tidy(&bytes))
+    tidy(&bytes_of(file)?)
 }
 
-fn tidy(bytes: &[u8]) -> String {
-    // PEM is ASCII. Without the rest, UTF-16 and byte order marks are gone.
-    let ascii = bytes.iter().filter(|byte| (1..0x80).contains(*byte)).map(|byte| char::from(*byte));
-    let text = ascii.collect::<String>().replace("-----BEGIN ", "\n-----BEGIN ");
-    let lines = text.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
-    lines.flat_map(|line| [line, "\n"]).collect()
+fn tidy(bytes: &[u8]) -> io::Result<String> {
+    // Only the blocks in the first encoding would be found, and a missing revocation list is no error.
+    if bytes.contains(&0) && says(bytes, "-----BEGIN ") {
+        return Err(io::Error::other(
+            "it has zero bytes, so a part of it may be UTF-16; save all of it as UTF-8",
+        ));
+    }
+    let mut text = Vec::new();
+    quorate_text::reader(bytes, None)?.read_to_end(&mut text)?;
+    // Blocks are ASCII. The comments between them, as openssl pkcs12 writes them, have any encoding.
+    let lines = text.split(|byte| matches!(byte, b'\r' | b'\n')).flat_map(str::from_utf8);
+    let text = lines.collect::<Vec<_>>().join("\n").replace("-----BEGIN ", "\n-----BEGIN ");
+    let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
+    Ok(lines.flat_map(|line| [line, "\n"]).collect())
 }
 
 fn text_of(file: &Path) -> Result<Vec<u8>, Unusable> {
     let bytes = bytes_of(file).map_err(|error| unusable(file, error))?;
-    let text = tidy(&bytes);
+    let text = tidy(&bytes).map_err(|error| unusable(file, error))?;
     // Without a block, its first bytes tell what it is.
     Ok(if text.contains("-----BEGIN ") { text.into_bytes() } else { bytes })
 }
@@ -244,6 +241,9 @@ fn nothing(text: &[u8], wanted: &str) -> String {
     match text.windows(11).find(|part| part == b"-----BEGIN ") {
         Some(_) => {
             format!("it holds no block -----BEGIN {wanted}-----: is it another file's content?")
+        }
+        None if text.contains(&0) => {
+            format!("it is not a PEM file: {}", quorate_text::ZERO_BYTE)
         }
         None => format!("it is not a PEM file: there is no line -----BEGIN {wanted}-----"),
     }
@@ -372,13 +372,26 @@ mod tests {
             BLOCK.replace('\n', "\r"),
             format!("\u{feff}{BLOCK}"),
         ];
-        let saved: Vec<_> = texts
-            .map(String::into_bytes)
-            .into_iter()
-            .chain([wide(u16::to_le_bytes), wide(u16::to_be_bytes)])
-            .collect();
-        for (first, second) in saved.iter().flat_map(|a| saved.iter().map(move |b| (a, b))) {
-            assert_eq!(tidy(&[&first[..], second].concat()), BLOCK.repeat(2));
+        let blocks = |bytes: &[u8]| {
+            CertificateDer::pem_slice_iter(tidy(bytes).unwrap().as_bytes()).flatten().count()
+        };
+        for first in &texts {
+            for second in &texts {
+                assert_eq!(
+                    blocks(format!("{first}{second}").as_bytes()),
+                    2,
+                    "{first:?} {second:?}"
+                );
+            }
+        }
+        let commented = [&b"friendlyName: caf\xe9\n"[..], BLOCK.as_bytes()].concat();
+        for saved in [wide(u16::to_le_bytes), wide(u16::to_be_bytes), commented] {
+            assert_eq!(tidy(&saved).unwrap(), BLOCK);
+        }
+        for mixed in
+            [[wide(u16::to_le_bytes), BLOCK.into()], [BLOCK.into(), wide(u16::to_le_bytes)]]
+        {
+            assert!(tidy(&mixed.concat()).unwrap_err().to_string().contains("UTF-16"));
         }
     }
 }

@@ -326,9 +326,14 @@ fn a_renewal_has_to_do_the_job_and_is_taken_when_it_is_valid() {
 #[test]
 fn a_token_file_may_be_of_another_system() {
     let all = Certificates::new();
-    for saved in [&b"\xef\xbb\xbfab"[..], b"\xff\xfea\0b\0", b"\xfe\xff\0a\0b", b"a\0b\0"] {
+    for saved in [&b"\xef\xbb\xbfab"[..], b"\xff\xfea\0b\0", b"\xfe\xff\0a\0b"] {
         all.write("token", saved);
         assert_eq!(quorate_tls::material::plain_text(&all.path("token")).unwrap(), "ab");
+    }
+    for (saved, why) in [(&b"a\0b\0"[..], "without a byte order mark"), (b"a\xe9", "not UTF-8")] {
+        all.write("token", saved);
+        let error = quorate_tls::material::plain_text(&all.path("token")).unwrap_err();
+        assert!(error.to_string().contains(why), "{error}");
     }
 }
 

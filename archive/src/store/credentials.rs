@@ -41,13 +41,13 @@ impl Keys {
     /// Reads an ini file, assignments as for a shell, or the CSV file that AWS offers for a new key.
     /// Without a `profile`, it takes the only one, or else `default`.
     pub(crate) fn parse(bytes: &[u8], profile: Option<&str>) -> Result<Self, String> {
-        let text = decode(bytes);
+        let text = quorate_text::decode(bytes, None).map_err(|error| error.to_string())?;
         if let Some(keys) = b",;\t".iter().find_map(|delimiter| Self::from_csv(&text, *delimiter)) {
             return keys;
         }
         let mut profiles: BTreeMap<&str, BTreeMap<String, &str>> = BTreeMap::new();
         let mut section = "default";
-        for line in text.trim_start_matches('\u{feff}').split(['\r', '\n']).map(str::trim) {
+        for line in text.split(['\r', '\n']).map(str::trim) {
             if line.starts_with(['#', ';']) {
                 continue;
             }
@@ -95,17 +95,6 @@ impl Keys {
             "AWS_SECRET_ACCESS_KEY" => row.get(secret).map(str::to_owned),
             _ => None,
         }))
-    }
-}
-
-/// PowerShell writes UTF-16.
-fn decode(bytes: &[u8]) -> String {
-    match bytes.strip_prefix(&[0xff, 0xfe]) {
-        Some(wide) => {
-            let units = wide.chunks_exact(2).map(|pair| u16::from_le_bytes([pair[0], pair[1]]));
-            String::from_utf16_lossy(&units.collect::<Vec<_>>())
-        }
-        None => String::from_utf8_lossy(bytes).into_owned(),
     }
 }
 

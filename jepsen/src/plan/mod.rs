@@ -48,11 +48,10 @@ pub struct Impossible(pub Vec<String>);
 impl Plan {
     /// Reads a stored plan.
     pub fn read(path: &Path) -> Result<Self> {
-        let text = std::fs::read_to_string(path);
-        let text = text.with_context(|| format!("opening {}", path.display()))?;
-        // Some editors begin a file with a byte order mark.
-        Self::parse(text.trim_start_matches('\u{feff}'))
-            .with_context(|| format!("{} is not a plan", path.display()))
+        let opening = || format!("opening {}", path.display());
+        let bytes = std::fs::read(path).with_context(opening)?;
+        let text = quorate_text::decode(&bytes, None).with_context(opening)?;
+        Self::parse(&text).with_context(|| format!("{} is not a plan", path.display()))
     }
 
     /// A misspelt key is refused, because the run would silently test less than its author wants.

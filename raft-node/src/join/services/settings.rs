@@ -3,7 +3,6 @@
 
 use std::{
     collections::BTreeMap,
-    fs,
     path::{Path, PathBuf},
 };
 
@@ -37,7 +36,7 @@ pub(super) fn is_plain(text: &str) -> bool {
 impl Settings {
     /// `packaged` is the file's text in the package. Its values are defaults, not the operator's.
     pub fn read(path: PathBuf, packaged: &str) -> Result<Self, Failed> {
-        let text = fs::read_to_string(&path).map_err(|why| {
+        let text = quorate_tls::material::plain_text(&path).map_err(|why| {
             Failed::wrong(format!(
                 "can't read {}: {why}. The package quorate installs it; the tarball has it in default/",
                 path.display()
@@ -110,7 +109,7 @@ impl Settings {
 /// The variables that a text sets. A value in quotes can have several lines.
 fn assignments(text: &str) -> Variables {
     let mut variables = Variables::new();
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut lines = text.lines().map(str::trim);
     while let Some(line) = lines.next() {
         let Some((name, value)) = line.split_once('=') else { continue };
         if line.starts_with(['#', ';']) {
