@@ -99,10 +99,10 @@ fn after_an_outage_dates_are_right_at_once_and_nothing_has_aged() {
     fill(&cluster);
     clock.set(3);
     cluster.restart_in(clock.variables());
-    assert_eq!(sessions(&cluster, "linearizable"), 0);
     let preview =
         cluster.json(&["log", "retention", "shop/orders", "--max-age", "1d", "--dry-run"]);
     assert_eq!(preview["first_kept_offset"], 0, "{preview}");
+    assert_eq!(sessions(&cluster, "linearizable"), 0);
     assert_eq!(days_ahead_of_a_new_record(&cluster), 3);
     assert_eq!(cluster.ok(&["read", "orders", "--from", "1h"]), "a\n");
     assert_eq!(survivors(&cluster), [2, 2]);
