@@ -8,8 +8,8 @@ use pyo3::{
     types::PyString,
 };
 use quorate_client::{
-    AckLevel, AppendOptions, AppendPart, Consistency, CursorMode, CursorPlace, Level, NotHex,
-    OnFull, OnUnmet, ProducerId, Retention, RetentionPolicy, RetryDelay, Route,
+    AckLevel, AppendOptions, AppendPart, Consistency, CursorMode, CursorPlace, Level, LimitKind,
+    NotHex, OnFull, OnUnmet, ProducerId, Retention, RetentionPolicy, RetryDelay, Route,
 };
 
 use crate::{failure::Failure, packing::pack, results::Position};
@@ -243,6 +243,16 @@ impl<'a, 'py> FromPyObject<'a, 'py> for Place {
 
 pub fn mode(shared: bool) -> CursorMode {
     if shared { CursorMode::Shared } else { CursorMode::Ordered }
+}
+
+/// The limits to remove, by the names of their fields.
+pub fn unset(names: &[String]) -> PyResult<Vec<LimitKind>> {
+    let kind = |name: &String| {
+        LimitKind::from_str_name(&format!("LIMIT_KIND_{}", name.to_ascii_uppercase())).ok_or_else(
+            || invalid(format!("{name:?} is not the name of a limit, such as 'max_age'")),
+        )
+    };
+    names.iter().map(kind).collect()
 }
 
 /// A `quorate.Retention`.

@@ -72,7 +72,7 @@ CASES: dict[str, tuple[Callable[[Any], object], type[Exception], str]] = {
     "no position": (lambda c: quorate.Position("xyz"), quorate.Invalid, "no position"),
     "a deletion with a value": (lambda c: quorate.Record("x", key="k", deleted=True), quorate.Invalid, "no value"),
     "a record without a value": (lambda c: quorate.Record(), TypeError, "needs a value"),
-    "a dry run of nothing": (lambda c: c.set_retention("l", None, dry_run=True), quorate.Invalid, "nothing to try"),
+    "no such limit": (lambda c: c.set_retention("l", None, unset=["age"]), quorate.Invalid, "name of a limit"),
     "no address": (lambda c: connect("a b"), quorate.Invalid, "not the address of a node"),
     "an empty address": (lambda c: connect(""), quorate.Invalid, "at least one node"),
     "an empty list of addresses": (lambda c: connect([]), quorate.Invalid, "at least one node"),

@@ -264,6 +264,8 @@ def test_cursors(client: Client, log: str) -> None:
         client.cursor(log, "a")
     held = client.hold(log, "b", max_age=60, shared=True)
     assert (held.shared, held.hold) == (True, quorate.CursorHold(None, 60.0))
+    assert client.hold(log, "b", max_bytes=7, shared=True).hold == quorate.CursorHold(7, 60.0)
+    assert client.hold(log, "b", unset=["max_bytes"], shared=True).hold == quorate.CursorHold(None, 60.0)
     assert client.move_cursor(log, "a", 1).offset == 1
     with pytest.raises(quorate.Invalid, match="shared"):
         client.move_cursor(log, "b", "end")

@@ -154,6 +154,9 @@ def test_logs(client: Client, log: str) -> None:
     assert client.set_retention(log, limits, dry_run=True).first_kept_offset == 2
     assert client.describe_log(log).log.retention is None
     assert client.set_retention(log, limits).log.retention == limits
+    assert client.set_retention(log, quorate.Retention()).log.retention == limits
+    changed = client.set_retention(log, quorate.Retention(max_bytes=1 << 30), unset=["max_records"]).log.retention
+    assert changed == quorate.Retention(max_bytes=1 << 30)
     with pytest.raises(quorate.Error) as raised:
         client.delete_log(log, incarnation=created.log.incarnation)
     assert raised.value.kind == "LOG_RECREATED"

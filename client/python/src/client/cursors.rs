@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use pyo3::prelude::*;
-use quorate_client::{CursorHold, CursorQuery};
+use quorate_client::{CursorChange, CursorHold, CursorQuery};
 
 use super::Client;
 use crate::{
-    arguments::{Backoff, Number, Place, Seconds, count, invalid, mode, plain},
+    arguments::{self, Backoff, Number, Place, Seconds, count, invalid, mode, plain},
     claims::{self, Claimed},
     consumer::Consumer,
     failure::Failure,
@@ -171,12 +171,18 @@ impl Cursors {
         name: String,
         max_bytes: Option<Number>,
         max_age: Option<Seconds>,
+        unset: Vec<String>,
         shared: bool,
     ) -> PyResult<Pending> {
         let max_age = max_age.map(|age| age.0);
-        let hold = CursorHold { max_bytes: plain(max_bytes), max_age };
+        let change = CursorChange {
+            mode: mode(shared),
+            to: None,
+            hold: Some(CursorHold { max_bytes: plain(max_bytes), max_age }),
+            unset: arguments::unset(&unset)?,
+        };
         self.client().call(py, |client| async move {
-            client.set_cursor(&log, &name, mode(shared), None, Some(hold)).await
+            client.change_cursor(&log, &name, &change, None).await
         })
     }
 

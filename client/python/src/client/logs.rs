@@ -1,12 +1,14 @@
 //! Creating, describing, changing and deleting logs.
 
 use pyo3::prelude::*;
-use quorate_client::{Consistency, Level, LogOptions, table::TableOptions};
+use quorate_client::{
+    Consistency, Level, LogOptions, RetentionChange,
+    table::{TableLimitsChange, TableOptions},
+};
 
 use super::{Client, default_level};
 use crate::{
-    arguments::{Limits, Number, ReadLevel, consistency, plain},
-    failure::Failure,
+    arguments::{self, Limits, Number, ReadLevel, consistency, plain},
     pending::Pending,
     session::Session,
     table::{self, RowLimits},
@@ -89,11 +91,17 @@ impl Logs {
         &self,
         py: Python<'_>,
         name: String,
-        limits: RowLimits,
+        limits: Option<RowLimits>,
+        unset: Vec<String>,
         incarnation: Option<Number>,
     ) -> PyResult<Pending> {
+        let change = TableLimitsChange {
+            set: limits.map(|limits| limits.0).unwrap_or_default(),
+            default_ttl: None,
+            unset: arguments::unset(&unset)?,
+        };
         self.client().call(py, |client| async move {
-            client.set_table_limits(&name, &limits.0, plain(incarnation)).await
+            client.change_table_limits(&name, &change, plain(incarnation)).await
         })
     }
 
@@ -190,19 +198,23 @@ impl Logs {
         py: Python<'_>,
         name: String,
         retention: Option<Limits>,
+        unset: Vec<String>,
         incarnation: Option<Number>,
         dry_run: bool,
     ) -> PyResult<Pending> {
-        let limits = retention.map(|limits| limits.0);
-        if dry_run {
-            let message = "without a retention, nothing goes: there is nothing to try";
-            let limits = limits.ok_or_else(|| Failure::Invalid(message.to_owned()))?;
-            return self.client().call(py, |client| async move {
-                client.preview_retention_policy(&name, &limits).await
-            });
-        }
-        self.client().call(py, |client| async move {
-            client.set_retention_policy(&name, limits.as_ref(), plain(incarnation)).await
+        let change = match retention {
+            None if unset.is_empty() => RetentionChange::remove_all(),
+            _ => RetentionChange {
+                set: retention.map(|limits| limits.0).unwrap_or_default(),
+                unset: arguments::unset(&unset)?,
+            },
+        };
+        self.client().call(py, move |client| async move {
+            if dry_run {
+                let preview = client.preview_retention_change(&name, &change).await;
+                return preview.map(|preview| preview.retained);
+            }
+            client.change_retention(&name, &change, plain(incarnation)).await
         })
     }
 }

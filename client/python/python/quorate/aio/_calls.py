@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 
 from .. import _native
 from .._native import Appended, Position
@@ -291,9 +291,19 @@ class Calls:
         """
         return await wait(self._logs.set_default_ttl(name, ttl, incarnation))
 
-    async def set_table_limits(self, name: str, limits: TableLimits, *, incarnation: int | None = None) -> LogInfo:
-        """Replaces all limits of a table. A table that exceeds the new limits keeps its rows."""
-        return await wait(self._logs.set_table_limits(name, limits, incarnation))
+    async def set_table_limits(
+        self,
+        name: str,
+        limits: TableLimits | None = None,
+        *,
+        unset: Sequence[str] = (),
+        incarnation: int | None = None,
+    ) -> LogInfo:
+        """Sets the given limits of a table, removes those whose fields `unset` names, and keeps the others.
+
+        A table that exceeds the new limits keeps its rows.
+        """
+        return await wait(self._logs.set_table_limits(name, limits, unset, incarnation))
 
     def table(self, name: str, *, incarnation: int | None = None, partition: int | None = None) -> Table:
         """Returns a table, without calling a node. With `incarnation`, its calls refuse another table of this name.
@@ -407,17 +417,18 @@ class Calls:
         name: str,
         retention: Retention | None,
         *,
+        unset: Sequence[str] = (),
         incarnation: int | None = None,
         dry_run: bool = False,
     ) -> Retained:
-        """Replaces a log's whole retention. `None`: it keeps everything. `dry_run` only reports what would be trimmed.
+        """Sets the given limits of a log, removes those whose fields `unset` names, and keeps the others.
 
-        To change one limit and keep the others, start from the current retention:
+        `None` without `unset` removes all limits. `dry_run` only reports what would be trimmed.
 
-        >>> from dataclasses import replace
         >>> done = await client.set_retention("orders", quorate.Retention(max_records=100, refuse_when_full=True))
-        >>> current = (await client.describe_log("orders")).log.retention
-        >>> (await client.set_retention("orders", replace(current, max_records=200))).log.retention.refuse_when_full
+        >>> (await client.set_retention("orders", quorate.Retention(max_records=200))).log.retention.refuse_when_full
         True
+        >>> (await client.set_retention("orders", None, unset=["refuse_when_full"])).log.retention.max_records
+        200
         """
-        return await wait(self._logs.set_retention(name, retention, incarnation, dry_run))
+        return await wait(self._logs.set_retention(name, retention, unset, incarnation, dry_run))

@@ -344,18 +344,20 @@ class Client(TopicCalls):
         *,
         max_bytes: int | None = None,
         max_age: float | None = None,
+        unset: Sequence[str] = (),
         shared: bool = False,
     ) -> CursorInfo:
         """Makes a cursor keep records from the log's retention until they are acknowledged, and creates it if there is
         none.
 
         It keeps them as long as they are younger than `max_age` seconds and the log has at most `max_bytes` from the
-        cursor on. Without any limit, it keeps nothing. `shared` must be what it was when the cursor was created.
+        cursor on. A limit that isn't given stays as it is, unless `unset` names it. A call that names no limit removes
+        the hold. `shared` must be what it was when the cursor was created.
 
         >>> (client.hold("orders", "billing", max_bytes=10 << 30, max_age=3 * 86_400)).hold
         CursorHold(max_bytes=10737418240, max_age=259200.0)
         """
-        return wait(self._cursors.hold(log, name, max_bytes, max_age, shared))
+        return wait(self._cursors.hold(log, name, max_bytes, max_age, unset, shared))
 
     def delete_cursor(self, log: str, name: str) -> bool:
         """Deletes a cursor. Returns whether there was one."""
