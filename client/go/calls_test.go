@@ -270,6 +270,25 @@ func TestRetention(t *testing.T) {
 	})
 }
 
+func TestValuesThatWouldLoseRecordsAreRefused(t *testing.T) {
+	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
+		cluster.fill(20, 1)
+		client, ctx := cluster.client(), t.Context()
+		seven := quorate.Retention{MaxAge: 7}
+		_, created := client.CreateLog(ctx, "new", quorate.CreateOptions{Retention: seven})
+		_, retained := client.SetRetention(ctx, "l", seven, quorate.ChangeOptions{})
+		_, limited := client.SetTableLimits(ctx, "l", quorate.TableLimits{DefaultTTL: 7}, quorate.ChangeOptions{})
+		_, held := client.SetCursor(ctx, "l", "c", quorate.CursorOptions{Hold: &quorate.CursorHold{MaxAge: 7}})
+		_, topic := client.CreateTopic(ctx, "t", quorate.TopicOptions{MaxAge: 7})
+		_, rewound := client.RewindTopic(ctx, "l", "c", quorate.FromTime(time.Now().Add(time.Hour)))
+		for i, err := range []error{created, retained, limited, held, topic, rewound} {
+			if !errors.Is(err, quorate.ErrInvalid) {
+				t.Errorf("call %d: %v", i, err)
+			}
+		}
+	})
+}
+
 func TestContextLimitsEveryCall(t *testing.T) {
 	withCluster(t, func(t *testing.T, cluster *fakeCluster) {
 		client := cluster.client()

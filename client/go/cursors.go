@@ -66,6 +66,8 @@ type CursorHold struct {
 	MaxBytes uint64
 	// MaxAge: the records are younger than this.
 	MaxAge time.Duration
+	// Unset is the limit that [Client.SetCursor] removes.
+	Unset Limit
 }
 
 // CursorInfo describes a cursor.
@@ -111,7 +113,7 @@ func cursorFromWire(cursor *pb.CursorInfo) CursorInfo {
 		BehindBytes:   cursor.BehindBytes,
 		Oldest:        unixTime(cursor.GetOldestMs()),
 		State:         cursor.State,
-		Hold:          CursorHold{cursor.Hold.GetMaxBytes(), milliseconds(cursor.Hold.GetMaxAgeMs())},
+		Hold:          CursorHold{MaxBytes: cursor.Hold.GetMaxBytes(), MaxAge: milliseconds(cursor.Hold.GetMaxAgeMs())},
 		MissedRecords: cursor.MissedRecords,
 		DeadLetters:   cursor.DeadLetters,
 		DeadLetterLog: cursor.DeadLetterLog,
@@ -224,7 +226,7 @@ type CursorOptions struct {
 	Shared bool
 	// To is where to move it. All its workers lose their claims then.
 	To CursorPlace
-	// Hold is what it keeps from now on. nil: as it was.
+	// Hold has the limits to set or remove. The others stay as they are. Its zero value removes the hold.
 	Hold *CursorHold
 	// Incarnation must be the log's, else [ErrLogRecreated]. 0: any.
 	Incarnation uint64
@@ -240,6 +242,12 @@ func (c *Client) SetCursor(ctx context.Context, log, cursor string, options Curs
 		To:          options.To.toWire(),
 	}
 	if hold := options.Hold; hold != nil {
+		if err := checkUnits(hold.MaxAge); err != nil {
+			return CursorInfo{}, err
+		}
+		if hold.Unset != 0 {
+			request.Unset = hold.Unset.toWire()
+		}
 		request.Hold = &pb.CursorHold{MaxBytes: optional(hold.MaxBytes)}
 		if hold.MaxAge > 0 {
 			request.Hold.MaxAgeMs = new(wholeMilliseconds(hold.MaxAge))

@@ -38,11 +38,11 @@ func ttlFromWire(ms uint64) time.Duration {
 	return milliseconds(ms)
 }
 
-func (l TableLimits) checkTTL() error {
+func (l TableLimits) check() *Error {
 	if l.DefaultTTL < 0 {
 		return newError(ErrInvalid, "a time to live must be positive, not %v", l.DefaultTTL)
 	}
-	return nil
+	return checkUnits(l.DefaultTTL, l.KeepDeletions)
 }
 
 func defaultTTLOf(log *pb.LogInfo) time.Duration {

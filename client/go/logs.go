@@ -155,6 +155,9 @@ func (c *Client) CreateLog(ctx context.Context, name string, options CreateOptio
 func (c *Client) create(
 	ctx context.Context, name string, options CreateOptions, table *pb.TableLimits,
 ) (CreatedLog, error) {
+	if err := options.Retention.check(); err != nil {
+		return CreatedLog{}, err
+	}
 	request := &pb.CreateLogRequest{
 		Name:      name,
 		IfAbsent:  options.IfAbsent,

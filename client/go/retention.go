@@ -24,6 +24,12 @@ type Retention struct {
 	// TrimAcknowledged: records are trimmed within seconds once every cursor of the log has acknowledged them and all
 	// earlier ones. It trims nothing from a log without cursors.
 	TrimAcknowledged bool
+	// Unset are the limits that [Client.SetRetention] removes.
+	Unset Limit
+}
+
+func (r Retention) check() *Error {
+	return checkUnits(r.MaxAge, r.DeleteIdle)
 }
 
 func (r Retention) toWire() *pb.Retention {
@@ -34,8 +40,7 @@ func (r Retention) toWire() *pb.Retention {
 		if limit <= 0 {
 			return nil
 		}
-		// Nodes refuse a limit of 0.
-		return new(max(uint64(limit/time.Millisecond), 1))
+		return new(uint64(limit / time.Millisecond))
 	}
 	wire := &pb.Retention{
 		MaxAgeMs:         limit(r.MaxAge),
@@ -73,21 +78,27 @@ type Retained struct {
 	FirstKept uint64
 }
 
-// SetRetention sets a log's retention limits.
+// SetRetention sets the given limits of a log, removes those in [Retention.Unset], and keeps the others. The zero value
+// removes all limits.
 func (c *Client) SetRetention(
 	ctx context.Context, name string, retention Retention, options ChangeOptions,
 ) (Retained, error) {
-	return c.retain(ctx, &pb.SetRetentionRequest{
-		Name: name, Retention: retention.toWire(), Incarnation: optional(options.Incarnation),
-	})
+	return c.retain(ctx, retention, &pb.SetRetentionRequest{Name: name, Incarnation: optional(options.Incarnation)})
 }
 
-// PreviewRetention returns what this retention would trim, and changes nothing.
+// PreviewRetention returns what [Client.SetRetention] would trim, and changes nothing.
 func (c *Client) PreviewRetention(ctx context.Context, name string, retention Retention) (Retained, error) {
-	return c.retain(ctx, &pb.SetRetentionRequest{Name: name, Retention: retention.toWire(), DryRun: true})
+	return c.retain(ctx, retention, &pb.SetRetentionRequest{Name: name, DryRun: true})
 }
 
-func (c *Client) retain(ctx context.Context, request *pb.SetRetentionRequest) (Retained, error) {
+func (c *Client) retain(ctx context.Context, retention Retention, request *pb.SetRetentionRequest) (Retained, error) {
+	if err := retention.check(); err != nil {
+		return Retained{}, err
+	}
+	if retention != (Retention{}) {
+		request.Retention = retention.toWire()
+		request.Unset = retention.Unset.toWire()
+	}
 	answer, at, err := perform(ctx, c, writeCall(request.Name, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetRetentionResponse, error) {
 			return stub.SetRetention(ctx, request)

@@ -258,6 +258,10 @@ func checkTableLimits(t tableTest) {
 	_, err = t.table.Put(t.ctx, "b", make([]byte, 100))
 	t.refused(err, quorate.ErrTableFull)
 	t.write("a")
+	change := quorate.TableLimits{Unset: quorate.LimitMaxBytes}
+	info, err = t.client.SetTableLimits(t.ctx, t.name, change, quorate.ChangeOptions{})
+	check(t, err)
+	t.equal(info.Table.Limits, quorate.TableLimits{KeepDeletions: time.Hour})
 }
 
 func checkTableSessions(t tableTest) {

@@ -13,9 +13,10 @@ type TableLimits struct {
 	MaxBytes uint64
 	// KeepDeletions is how long deletions are remembered for [ScanOptions.FromOffset]. 0: one day.
 	KeepDeletions time.Duration
-	// DefaultTTL: rows without a [Record.TTL] expire this long after they were written. 0: a new table has none, and
-	// [Client.SetTableLimits] keeps the current one. [NeverExpire] removes it.
+	// DefaultTTL: rows without a [Record.TTL] expire this long after they were written. 0 or [NeverExpire]: none.
 	DefaultTTL time.Duration
+	// Unset are the limits that [Client.SetTableLimits] removes.
+	Unset Limit
 }
 
 func (l TableLimits) toWire() *pb.TableLimits {
@@ -57,7 +58,7 @@ func tableFromWire(table *pb.TableInfo) *TableInfo {
 func (c *Client) CreateTable(
 	ctx context.Context, name string, options CreateOptions, limits TableLimits,
 ) (CreatedLog, error) {
-	if err := limits.checkTTL(); err != nil {
+	if err := limits.check(); err != nil {
 		return CreatedLog{}, err
 	}
 	created, err := c.create(ctx, name, options, limits.toWire())
@@ -67,14 +68,16 @@ func (c *Client) CreateTable(
 	return created, nil
 }
 
-// SetTableLimits replaces the limits of a table. A table that exceeds the new limits keeps its rows.
+// SetTableLimits sets the limits of a table that are not 0, removes those in [TableLimits.Unset], and keeps the others.
+// A table that exceeds the new limits keeps its rows.
 func (c *Client) SetTableLimits(
 	ctx context.Context, name string, limits TableLimits, options ChangeOptions,
 ) (LogInfo, error) {
-	if err := limits.checkTTL(); err != nil {
+	if err := limits.check(); err != nil {
 		return LogInfo{}, err
 	}
 	request := &pb.SetTableLimitsRequest{Name: name, Limits: limits.toWire(), Incarnation: optional(options.Incarnation)}
+	request.Unset = limits.Unset.toWire()
 	answer, at, err := perform(ctx, c, writeCall(name, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetTableLimitsResponse, error) {
 			return stub.SetTableLimits(ctx, request)

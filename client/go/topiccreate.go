@@ -41,6 +41,9 @@ func (c *Client) CreateTopic(ctx context.Context, name string, options TopicOpti
 	if err := checkTopic(name, options.Partitions); err != nil {
 		return TopicInfo{}, err
 	}
+	if err := checkUnits(options.MaxAge); err != nil {
+		return TopicInfo{}, err
+	}
 	id := newTopicID()
 	found, err := c.findTopic(ctx, name, Linearizable)
 	if err != nil && err.Kind == ErrLogNotFound {

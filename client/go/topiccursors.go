@@ -6,6 +6,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"time"
 
 	pb "quorate/internal/quoratev1"
 )
@@ -84,6 +85,9 @@ func (c *Client) topicCursors(
 	return logs, cursors, err
 }
 
+// How far a record's timestamp may be ahead of this machine's clock.
+const maxClockSkew = time.Minute
+
 // RewindTopic moves a cursor in all partitions, for example to [FromOldest], [FromEnd] or [FromTime], and returns it by
 // partition. Its workers lose their claims. Where the cursor is missing, it is created as an ordered one.
 //
@@ -94,6 +98,9 @@ func (c *Client) RewindTopic(ctx context.Context, name, cursor string, to Start)
 	}
 	if err := checkTopicStart(to, Consistency{}); err != nil {
 		return nil, err
+	}
+	if to.kind == startTime && to.value > uint64(time.Now().Add(maxClockSkew).UnixMilli()) {
+		return nil, newError(ErrInvalid, "the time is in the future; to skip all records, move the cursor to the end")
 	}
 	logs, cursors, err := c.topicCursors(ctx, name, cursor)
 	if err != nil {

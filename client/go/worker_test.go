@@ -85,6 +85,13 @@ func checkQueues(t *testing.T, client *quorate.Client) {
 	if check(t, err); retained.Retention != retention {
 		t.Errorf("%+v", retained.Retention)
 	}
+	for _, change := range []quorate.Retention{{MaxAge: time.Hour}, {Unset: quorate.LimitMaxAge}} {
+		retention.MaxAge = change.MaxAge
+		retained, err = client.SetRetention(ctx, "queue", change, quorate.ChangeOptions{})
+		if check(t, err); retained.Retention != retention {
+			t.Errorf("%+v after %+v", retained.Retention, change)
+		}
+	}
 	add := func() error {
 		_, err := client.AppendWith(ctx, "queue", records("a", "b"), quorate.AppendOptions{})
 		return err
