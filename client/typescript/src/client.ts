@@ -286,7 +286,7 @@ export class Quorate {
     return TopicWorker.open(this.#transport, this.#atomic, topic, cursor, options);
   }
 
-  /** Creates a log, or changes the settings of the one that exists. `retention` replaces all limits. */
+  /** Creates a log, or changes the given settings and limits of the one that exists. */
   putLog(log: string, settings: logs.LogSettings = {}): Promise<logs.Log> {
     return logs.putLog(this.#transport, log, settings);
   }

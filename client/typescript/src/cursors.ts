@@ -49,8 +49,6 @@ export interface Cursor {
   deadLetters: number;
   /** The log to which the last one was moved. */
   deadLetterLog: string | null;
-  /** After `putCursor`: the limits that the hold had, and the new one lacks. */
-  removedLimits?: string[];
 }
 
 /** Settings of a cursor. */
@@ -59,7 +57,7 @@ export interface CursorSettings {
   mode?: CursorMode;
   /** Moves the cursor. Its workers lose their claims. */
   to?: Place;
-  /** Replaces the hold; `{}` removes it. */
+  /** A missing limit stays as it is; `null` removes it. `{}` removes the hold. */
   hold?: Hold;
 }
 

@@ -43,7 +43,7 @@ export type TableInfo = BothSpellings<{
 export type LogSettings = BothSpellings<{
   /** How fresh reads are by default: `linearizable`, `eventual`, or such as `bounded:500ms`. */
   read_level?: string | null;
-  /** Replaces all limits. */
+  /** A missing limit stays as it is; `null` removes it. */
   retention?: Retention | null;
   /** Makes a new log a table, for which `{}` is enough, or changes the limits of one. */
   table?: TableLimits;
@@ -73,8 +73,6 @@ export interface WireLog {
   partial?: boolean;
   /** `null` if the log is not a table. */
   table: TableInfo | null;
-  /** After `putLog`: the limits that the log had, and the new retention lacks. */
-  removed_limits?: string[];
 }
 
 /** A description of a log. Each field is available in camelCase and in snake_case. */

@@ -16,8 +16,8 @@ export function calls(quorate: Quorate, url: string): void {
     }
     const { retention } = await quorate.updateRetention("limits", { maxBytes: null, trimAcknowledged: true });
     assert.deepEqual([retention?.maxRecords, retention?.maxBytes, retention?.trimAcknowledged], [5, null, true]);
-    const { removedLimits } = await quorate.putLog("limits", { retention: { trimAcknowledged: true } });
-    assert.deepEqual(removedLimits, ["max_records"]);
+    const kept = await quorate.putLog("limits", { retention: { trimAcknowledged: false } });
+    assert.deepEqual([kept.retention?.maxRecords, kept.retention?.trimAcknowledged], [5, undefined]);
     await rejects(quorate.updateRetention("no-limits", { maxRecords: 1 }), "LOG_NOT_FOUND");
   });
 
