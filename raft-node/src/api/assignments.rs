@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_proto::v1::{AssignPartitionRequest, AssignPartitionResponse, Effect};
-use quorate_state_machine::cursor::CursorName;
+use quorate_proto::v1::{AssignPartitionRequest, AssignPartitionResponse, Effect, ErrorKind};
+use quorate_state_machine::{access::Action, command::CursorId, cursor::CursorName};
 
 use super::{
     access::Caller,
@@ -21,7 +21,7 @@ const MAX_TTL_MS: u64 = 600_000;
 /// leadership, because wrong advice can only delay work.
 pub(super) async fn assign(
     context: &Context,
-    _: Caller,
+    caller: Caller,
     request: AssignPartitionRequest,
     _: Deadline,
 ) -> Result<AssignPartitionResponse, ApiError> {
@@ -34,6 +34,15 @@ pub(super) async fn assign(
     let standing = context.replicas.get(group)?.group().standing();
     if standing.role != Role::Leader {
         return Err(ApiError::not_leader(standing.leader, Effect::None).in_group(group));
+    }
+    // A worker that can't claim the cursor would keep partitions from those that can.
+    if let Some(name) = caller.name() {
+        let id = CursorId { log: log.clone(), incarnation: None, name: cursor.clone() };
+        let view = context.replicas.get(group)?.group().view()?;
+        if let Some(refused) = runtime::in_place(|| view.cursor_refusal(&id, name))? {
+            let error = ApiError::of(ErrorKind::NotAllowed, refused.to_string());
+            return Err(error.with_missing_rule(name, Action::Own, Some(log.as_str())));
+        }
     }
     let ttl = Duration::from_millis(match request.ttl_ms {
         _ if request.leave => 0,

@@ -9,9 +9,10 @@ use quorate_proto::v1::{
     OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
+    access::PrincipalName,
     command::{
         Acknowledge, AppendPart, ChangeHold, ClaimRecords, CommitCursor, CursorId, Decided,
-        DeleteCursor, Release, SetCursor,
+        DeleteCursor, GroupOwner, Release, SetCursor,
     },
     cursor::{
         Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start,
@@ -296,7 +297,22 @@ fn committed(cursor: &Cursor) -> Option<CursorCommit> {
 }
 
 pub(super) fn info(found: CursorDescription) -> CursorInfo {
-    let CursorDescription { name, cursor, records, jobs, bytes, missed, oldest, now } = found;
+    let CursorDescription {
+        name,
+        cursor,
+        has_owner_lapsed,
+        records,
+        jobs,
+        bytes,
+        missed,
+        oldest,
+        now,
+    } = found;
+    let owner_if = |shown: bool| {
+        cursor.owner.as_ref().filter(|_| shown).map(ToString::to_string).unwrap_or_default()
+    };
+    let owner = owner_if(!has_owner_lapsed);
+    let lapsed_owner = owner_if(has_owner_lapsed);
     let claims = cursor.claims.iter().map(|claim| CursorClaim {
         claim: claim.number,
         worker: claim.worker.to_string(),
@@ -329,6 +345,8 @@ pub(super) fn info(found: CursorDescription) -> CursorInfo {
         dead_letters: cursor.dead_letters.as_ref().map_or(0, |(count, _)| *count),
         dead_letter_log: cursor.dead_letters.map(|(_, log)| log.to_string()).unwrap_or_default(),
         state: cursor.state,
+        owner,
+        lapsed_owner,
     }
 }
 
@@ -426,7 +444,12 @@ pub(super) async fn commit(
     at_most("the number of bytes in `state`", state.len() as u64, MAX_CURSOR_STATE_BYTES as u64)?;
     let decided = request.decided.map(|wire| Decided { replaces_epoch: wire.replaces_epoch });
     let log = id.log.clone();
-    let command = CommitCursor { id, offset: Offset(offset), epoch, state, decided };
+    let owner = match request.owner.as_deref() {
+        None => GroupOwner::Unknown,
+        Some("") => GroupOwner::Nobody,
+        Some(name) => GroupOwner::Named(PrincipalName::new(name)?),
+    };
+    let command = CommitCursor { id, offset: Offset(offset), epoch, state, decided, owner };
     let mut done = context.execute(group, caller.asks(command), deadline).await;
     if request.decided.is_some() {
         done = refill::review(context, group, &log, done);

@@ -16,11 +16,13 @@ pub(super) struct Author<'a> {
     pub name: &'a str,
     /// Many people may log in as one principal.
     pub jwt: Option<&'a LoggedIn>,
+    /// The link through which it has carried another site's revocations.
+    pub link: Option<&'a str>,
 }
 
 impl<'a> Author<'a> {
     pub(super) fn named(name: &'a str) -> Self {
-        Self { name, jwt: None }
+        Self { name, jwt: None, link: None }
     }
 }
 
@@ -56,8 +58,22 @@ fn described(principal: &Principal) -> Value {
     })
 }
 
-/// The audit record for `by`'s change to the table `before`. Earlier records show each principal's
-/// previous state. `quorate access copy` reads these records.
+/// Whether the principal is removed, or loses a permission or a token.
+fn loses_something(old: &Principal, new: Option<&Principal>) -> bool {
+    new.is_none_or(|new| {
+        let is_kept = |token: &Token| new.tokens.iter().any(|kept| kept.hash == token.hash);
+        let stays = |rule: &Rule| {
+            let same_logs = || new.rules.iter().filter(|kept| kept.logs == rule.logs);
+            rule.actions
+                .iter()
+                .all(|action| same_logs().any(|kept| kept.actions.iter().any(|it| it == action)))
+        };
+        !old.rules.iter().all(stays) || !old.tokens.iter().all(is_kept)
+    })
+}
+
+/// The audit record for `by`'s change to the table `before`. Links and `quorate access copy` read these records.
+/// A revocation shows the principal's previous state too, because the earlier records may have been trimmed.
 pub(super) fn record(
     by: Author<'_>,
     origin: Option<&AccessOrigin>,
@@ -70,6 +86,11 @@ pub(super) fn record(
     let change = |(name, new): &(PrincipalName, Option<Principal>)| {
         let mut change = new.as_ref().map_or_else(|| json!({ "removed": true }), described);
         change["principal"] = name.as_str().into();
+        match before.existing(name) {
+            Some(old) if loses_something(old, new.as_ref()) => change["before"] = described(old),
+            None if new.is_some() => change["created"] = true.into(),
+            _ => {}
+        }
         if origin.is_some_and(|origin| origin.own.iter().all(|own| own != name.as_str())) {
             change["copied"] = true.into();
         }
@@ -85,6 +106,9 @@ pub(super) fn record(
     if let Some(jwt) = by.jwt {
         document["subject"] = jwt.subject().into();
         document["login"] = described_login(jwt.login());
+    }
+    if let Some(link) = by.link {
+        document["carried_by_link"] = link.into();
     }
     if let Some(origin) = origin {
         document["origin"] =

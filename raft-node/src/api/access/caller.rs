@@ -63,7 +63,11 @@ impl Caller {
 
     /// The author of a change.
     pub(super) fn author(&self) -> Author<'_> {
-        Author { name: self.known_as().unwrap_or("an anonymous caller"), jwt: self.jwt.as_ref() }
+        Author {
+            name: self.known_as().unwrap_or("an anonymous caller"),
+            jwt: self.jwt.as_ref(),
+            link: None,
+        }
     }
 
     /// The name that it has presented, whether or not one was required.

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_state_machine::{
-    access::{AccessMeta, Action, Logs, Principal, PrincipalName, PrincipalRow, Rule},
+    access::{AccessMeta, Action, Actions, Logs, Principal, PrincipalName, PrincipalRow, Rule},
     command::{AccessChange, Command},
     store::ReadView,
     types::{AccessRevision, GroupId},
@@ -31,7 +31,7 @@ const PROOF_WITHIN: Duration = Duration::from_secs(2);
 /// the first table.
 pub async fn copy_to(context: Arc<Context>, group: Group, proposer: Proposer) {
     let id = group.id;
-    let mut sponsors_checked = AccessRevision(0);
+    let mut checked = AccessRevision(0);
     while !context.stop.is_cancelled() {
         if id == GroupId(0) && !lacks_first_table(&context) {
             return;
@@ -41,8 +41,7 @@ pub async fn copy_to(context: Arc<Context>, group: Group, proposer: Proposer) {
                 GroupId(0) => first_table(&context),
                 _ => {
                     let first = context.replicas.first().group();
-                    next_copy(first, &group)
-                        .or_else(|| missing_sponsors(first, &group, &mut sponsors_checked))
+                    next_copy(first, &group).or_else(|| missing_parts(first, &group, &mut checked))
                 }
             };
             if let Some(change) = change {
@@ -113,18 +112,30 @@ fn read(group: &Group) -> Option<(AccessMeta, Rows)> {
     ))
 }
 
-/// The `present` rows that need another sponsor. Nothing else changes, because an earlier leader may have copied a
-/// part of the next revision, with revocations.
-fn other_sponsors(wanted: &Rows, present: Rows) -> impl Iterator<Item = PrincipalRow> {
+fn without_own(rules: &[Rule]) -> Vec<Rule> {
+    let others = |rule: &Rule| Rule {
+        actions: rule.actions.iter().filter(|action| *action != Action::Own).collect(),
+        logs: rule.logs.clone(),
+    };
+    rules.iter().map(others).filter(|rule| rule.actions != Actions::default()).collect()
+}
+
+/// The `present` rows that need another sponsor, or differ in the action `own`. Nothing else changes, because an
+/// earlier leader may have copied a part of the next revision, with revocations.
+fn completed(wanted: &Rows, present: Rows) -> impl Iterator<Item = PrincipalRow> {
     present.into_iter().filter_map(|(name, row)| {
-        let sponsor = wanted.get(&name)?.sponsor.clone();
-        (sponsor != row.sponsor).then_some((name, Some(Principal { sponsor, ..row })))
+        let original = wanted.get(&name)?;
+        let mut new = Principal { sponsor: original.sponsor.clone(), ..row.clone() };
+        if without_own(&row.rules) == without_own(&original.rules) {
+            new.rules.clone_from(&original.rules);
+        }
+        (new != row).then_some((name, Some(new)))
     })
 }
 
-/// The next part of the sponsors that a group's table lacks because it was copied below format level 15.
+/// The next part of what a group's table lacks because an earlier release has copied it.
 /// `checked` is the last revision of which none was missing.
-fn missing_sponsors(
+fn missing_parts(
     first: &Group,
     group: &Group,
     checked: &mut AccessRevision,
@@ -138,7 +149,7 @@ fn missing_sponsors(
     if original.revision != copy.revision {
         return None;
     }
-    let changes: Vec<_> = other_sponsors(&wanted, present).take(AT_A_TIME).collect();
+    let changes: Vec<_> = completed(&wanted, present).take(AT_A_TIME).collect();
     if changes.is_empty() {
         *checked = copy.revision;
         return None;
@@ -212,7 +223,21 @@ mod tests {
         let original = Principal { rules: vec![rule], ..sponsored.clone() };
         let wanted = ["cut", "gone", "same"].map(|it| (name(it), original.clone())).into();
         let present = [(name("cut"), Principal::default()), (name("same"), original)].into();
-        let changes: Vec<_> = other_sponsors(&wanted, present).collect();
+        let changes: Vec<_> = completed(&wanted, present).collect();
         assert_eq!(changes, [(name("cut"), Some(sponsored))]);
+    }
+
+    #[test]
+    fn a_copy_gets_the_action_own_unless_it_differs_in_more() {
+        let name = |name| PrincipalName::new(name).unwrap();
+        let may = |actions: &[Action]| {
+            let rule = Rule { actions: actions.iter().copied().collect(), logs: Logs::All };
+            Principal { rules: vec![rule], ..Principal::default() }
+        };
+        let original = may(&[Action::Read, Action::Own]);
+        let wanted = ["cut", "old"].map(|it| (name(it), original.clone())).into();
+        let present = [(name("cut"), may(&[Action::View])), (name("old"), may(&[Action::Read]))];
+        let changes: Vec<_> = completed(&wanted, present.into()).collect();
+        assert_eq!(changes, [(name("old"), Some(original))]);
     }
 }

@@ -10,7 +10,7 @@ use quorate_state_machine::{
 
 use super::ApiError;
 
-/// What the rules with `own` name, without `*`. Sorted by their text.
+/// The groups and ids that rules with `own` name. Sorted by their text.
 #[derive(Default)]
 pub(super) struct Exclusive(Vec<Logs>);
 
@@ -19,7 +19,7 @@ impl Exclusive {
         let rules = principals.flat_map(|principal| &principal.rules);
         let owning = rules.filter(|rule| rule.actions.iter().any(|action| action == Action::Own));
         let mut names: Vec<Logs> = owning.map(|rule| rule.logs.clone()).collect();
-        names.retain(|names| *names != Logs::All);
+        names.retain(is_about_kafka);
         names.sort_by_cached_key(Logs::to_string);
         names.dedup();
         Self(names)
@@ -52,19 +52,8 @@ impl Exclusive {
     }
 }
 
-/// Refuses a rule with `own` that names neither groups nor transactional ids.
-pub(super) fn check_rule(names: &Logs) -> Result<(), ApiError> {
-    let has_prefix = |prefix: &str| match names {
-        Logs::All => true,
-        Logs::Named(name) => name.strip_prefix(prefix).is_some_and(|rest| !rest.is_empty()),
-        Logs::Below(beginning) => beginning.starts_with(prefix),
-        Logs::Topic(_) => false,
-    };
-    if has_prefix(KAFKA_PREFIX) || has_prefix(TRANSACTION_RULE_PREFIX) {
-        return Ok(());
-    }
-    Err(ApiError::invalid(format!(
-        "own can't be given for {names}: it concerns Kafka's groups (own:{KAFKA_PREFIX}GROUP) and \
-         transactional ids (own:{TRANSACTION_RULE_PREFIX}ID), by name or prefix. Nothing was changed"
-    )))
+/// Whether a rule is about groups or transactional ids. Any other is about logs, and closes nothing.
+fn is_about_kafka(names: &Logs) -> bool {
+    let (Logs::Named(name) | Logs::Below(name)) = names else { return false };
+    name.starts_with(KAFKA_PREFIX) || name.starts_with(TRANSACTION_RULE_PREFIX)
 }

@@ -17,6 +17,7 @@
 //! - `partitions`: the logs that a rule about a topic covers; `exclusive`: the names that `own` reserves.
 //! - `quota`: how much a principal appends.
 //! - `copy`: copies changes from group 0 to the other groups.
+//! - `carried`: the revocations that links carry between sites.
 //! - `ports`: which ports are open to everyone.
 //! - `grant`: a new administrator, if all are lost.
 //! - `salvage`: who may read a salvaged node.
@@ -24,6 +25,7 @@
 //! - `service`: the RPCs that show principals; `change`: the one that changes them.
 mod audit;
 mod caller;
+mod carried;
 mod certificates;
 mod change;
 mod copy;
@@ -76,6 +78,7 @@ pub use self::{
     ports::{Port, report as report_open_ports},
 };
 use self::{
+    carried::Carried,
     identity::Identity,
     logins::Logins,
     partitions::Partitions,
@@ -116,6 +119,7 @@ pub struct Access {
     partitions: Partitions,
     spent: Spent,
     uses: Uses,
+    carried: Carried,
     logins: Logins,
     /// What `--grant-admin` has asked for. Its token can read here while the change waits for a majority.
     granted: OnceLock<grant::Request>,
@@ -137,6 +141,7 @@ impl Access {
             partitions: Partitions::default(),
             spent: Spent::default(),
             uses: Uses::default(),
+            carried: Carried::default(),
             granted: OnceLock::new(),
             salvage: OnceLock::new(),
         }

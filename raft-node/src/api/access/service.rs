@@ -7,7 +7,7 @@ use quorate_state_machine::access::{Action, Grant, Logs, Principal, PrincipalNam
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError},
-    Caller, Table, exclusive, labels, revocation,
+    Caller, Table, labels, revocation,
 };
 use crate::{
     api::{context::Context, relay::Errand},
@@ -32,9 +32,6 @@ pub(super) fn rule(rule: &wire::Rule) -> Result<Rule, ApiError> {
                 "{action} concerns the whole cluster, so it needs a rule about all logs (\"*\")"
             )));
         }
-        if action == Action::Own {
-            exclusive::check_rule(&logs)?;
-        }
         actions.push(action);
     }
     if actions.is_empty() {
@@ -43,7 +40,7 @@ pub(super) fn rule(rule: &wire::Rule) -> Result<Rule, ApiError> {
     Ok(Rule { actions: actions.into_iter().collect(), logs })
 }
 
-fn wire_rule(rule: &Rule) -> wire::Rule {
+pub(super) fn wire_rule(rule: &Rule) -> wire::Rule {
     let actions = rule.actions.iter().map(|action| action.name().to_owned()).collect();
     wire::Rule { actions, logs: rule.logs.to_string() }
 }

@@ -5,6 +5,7 @@ use quorate_proto::{
     v1::{CursorHold, CursorMode},
 };
 use quorate_state_machine::{
+    access::PrincipalName,
     cursor::{Cursor, CursorCopy, CursorName, Delivered, Hold, Mode},
     types::{LogName, Offset},
 };
@@ -37,6 +38,7 @@ pub(super) fn to_wire((name, cursor): (CursorName, CursorCopy)) -> CursorState {
         dead_letters,
         dead_letter_log,
         committed_offset: cursor.committed.map(|offset| offset.0),
+        owner: cursor.owner.map(String::from).unwrap_or_default(),
         leases: bytes::Bytes::new(),
     }
 }
@@ -53,6 +55,7 @@ pub(super) fn from_wire(wire: CursorState) -> Result<(CursorName, Cursor), ApiEr
         "" => None,
         log => Some((wire.dead_letters, LogName::new(log)?)),
     };
+    let owner = Some(wire.owner.as_str()).filter(|owner| !owner.is_empty());
     let cursor = Cursor::from_copy(CursorCopy {
         mode: mode(wire.mode)?,
         position: Offset(wire.offset),
@@ -64,6 +67,7 @@ pub(super) fn from_wire(wire: CursorState) -> Result<(CursorName, Cursor), ApiEr
         missed_records: wire.missed_records,
         dead_letters,
         committed: wire.committed_offset.map(Offset),
+        owner: owner.map(PrincipalName::new).transpose()?,
     });
     match cursor {
         Ok(cursor) => Ok((name, cursor)),

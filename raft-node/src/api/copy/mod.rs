@@ -52,6 +52,8 @@ impl CopyService for Copies {
         list_links(ListLinksRequest) -> ListLinksResponse = links::list;
         list_forks(ListForksRequest) -> ListForksResponse = links::forks;
         prove(ProveRequest) -> ProveResponse = links::prove;
+        list_revocations(ListRevocationsRequest) -> ListRevocationsResponse = links::revocations::list;
+        carry_revocations(CarryRevocationsRequest) -> CarryRevocationsResponse = links::revocations::carry;
     }
 
     type ExportStream = BoxStream<'static, Result<wire::ExportResponse, Status>>;

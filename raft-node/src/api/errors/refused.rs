@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use quorate_proto::v1::{ErrorKind, ErrorReason, Stamp};
 use quorate_state_machine::{
+    access::Action,
     copy::INCARNATIONS,
     limits::MAX_TABLE_KEY_BYTES,
     outcome::{Outcome, Refused},
@@ -76,9 +77,10 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::TooManyPrincipals { .. } => ErrorKind::Invalid,
         // Calls without a principal were authorized before the cluster had its rules (`api::access`).
         Refused::NotAllowed { principal: None, .. } => ErrorKind::Unavailable,
-        Refused::NotAllowed { .. } | Refused::NoPartition { .. } | Refused::Protected { .. } => {
-            ErrorKind::NotAllowed
-        }
+        Refused::NotAllowed { .. }
+        | Refused::NoPartition { .. }
+        | Refused::ForeignCursor { .. }
+        | Refused::Protected { .. } => ErrorKind::NotAllowed,
         Refused::AccessChanged { .. }
         | Refused::AttributesChanged { .. }
         | Refused::JointLogs(..)
@@ -148,6 +150,9 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         Refused::NoPartition { principal, action, log } => {
             error = error.with_missing_rule(principal, *action, Some(log));
         }
+        Refused::ForeignCursor { principal, log, .. } => {
+            error = error.with_missing_rule(principal, Action::Own, Some(log.as_str()));
+        }
         Refused::NoRoom { limit, .. } => error = error.limited_by("stored_bytes", *limit),
         Refused::EpochNotGranted { current, .. } => error.0.writer_epoch = current.map(|e| e.0),
         Refused::Fenced { current, .. } => error.0.writer_epoch = Some(current.0),
@@ -166,7 +171,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
 #[cfg(test)]
 mod tests {
     use quorate_proto::v1::Effect;
-    use quorate_state_machine::{access::Action, types::LogPoint};
+    use quorate_state_machine::types::LogPoint;
 
     use super::*;
 

@@ -3,10 +3,12 @@
 //! - `change`: creates a link, and changes its role and its limits.
 //! - `list`: the links and their forks; `status`: what is shown of one link.
 //! - `prove`: a runner's reports, and the proofs of a copy's age.
+//! - `revocations`: what a runner carries besides logs.
 
 mod change;
 mod list;
 mod prove;
+pub(super) mod revocations;
 mod status;
 
 use quorate_proto::{copy::v1 as wire, v1::ErrorKind};
