@@ -6,7 +6,7 @@ use quorate_proto::v1 as wire;
 use crate::{call::Call, client::Client, errors::Result, position::Position, retry::Safety};
 
 /// Only cursors whose names begin with this can be committed. The permission `read` is enough to
-/// commit and to delete them.
+/// commit and to delete those that no other principal owns.
 pub const KAFKA_CURSOR_PREFIX: &str = quorate_proto::reserved::KAFKA_CURSOR_PREFIX;
 
 /// What [`Client::commit_cursor`] stores.
@@ -20,6 +20,9 @@ pub struct Commit {
     pub state: Bytes,
     /// Commit only on this incarnation of the log.
     pub incarnation: Option<u64>,
+    /// For a Kafka gateway: the group's owner, who becomes the cursor's, or the empty name if the group has none.
+    /// `None`: the caller takes a cursor that has no owner.
+    pub owner: Option<String>,
 }
 
 impl Client {
@@ -29,6 +32,7 @@ impl Client {
     /// # Errors
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
     /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation
+    /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if another principal owns the cursor
     /// - [`ClaimLost`](crate::ErrorKind::ClaimLost) if the last commit had a higher epoch
     /// - [`Invalid`](crate::ErrorKind::Invalid) if the name lacks [`KAFKA_CURSOR_PREFIX`], or if the
     ///   log has too many cursors
@@ -71,6 +75,7 @@ impl Client {
             commit: Some(wire::CursorCommit { offset: commit.offset, epoch: commit.epoch }),
             state: commit.state.clone(),
             decided,
+            owner: commit.owner.clone(),
         };
         let call = Call::write("CommitCursor", log, Safety::Repeatable);
         let (answer, endpoint) = self.send_commit(call, request).await?;

@@ -1,12 +1,16 @@
 //! Links between two clusters: the calls from which mirrors are built.
 
 use quorate_proto::{
-    copy::v1::{ChangeLinkRequest, ListForksRequest, ListLinksRequest},
+    copy::v1::{
+        CarryRevocationsRequest, ChangeLinkRequest, ListForksRequest, ListLinksRequest,
+        ListRevocationsRequest,
+    },
     route::AUDIT_LOG,
 };
 
 use super::{
-    Change, ChangeLinkResponse, Fork, LinkKey, ListLinksResponse, ProveRequest, ProveResponse,
+    Change, ChangeLinkResponse, Fork, LinkKey, ListLinksResponse, ListRevocationsResponse,
+    ProveRequest, ProveResponse,
 };
 use crate::{
     call::{Call, rpc},
@@ -83,6 +87,39 @@ impl Client {
             }
             page_token = page.next_page;
         }
+    }
+
+    /// Lists what this site has revoked, for the link's other site. If the answer has `known_version`, it lists nothing.
+    ///
+    /// # Errors
+    /// Group 0 has no leader, or doesn't have this link.
+    pub async fn list_revocations(
+        &self,
+        link: &LinkKey,
+        known_version: Option<u64>,
+    ) -> Result<ListRevocationsResponse> {
+        let request = ListRevocationsRequest { link: Some(link.clone()), known_version };
+        // It changes nothing, but has to find the leader like a write.
+        let call = Call::write("ListRevocations", AUDIT_LOG, Safety::Repeatable);
+        Ok(self.call(call, rpc!(list_revocations, request)).await?.0)
+    }
+
+    /// Gives this site the revocations of the link's other site. Returns the principals that have lost something.
+    ///
+    /// # Errors
+    /// Group 0 has no quorum, or doesn't have this link.
+    pub async fn carry_revocations(
+        &self,
+        link: &LinkKey,
+        listed: ListRevocationsResponse,
+    ) -> Result<Vec<String>> {
+        let request = CarryRevocationsRequest {
+            link: Some(link.clone()),
+            peer_cluster_id: listed.cluster_id,
+            sites: listed.sites,
+        };
+        let call = Call::write("CarryRevocations", AUDIT_LOG, Safety::Repeatable);
+        Ok(self.call(call, rpc!(carry_revocations, request)).await?.0.principals)
     }
 
     /// Proves the age of a link's copies to one node, and gets its ticket for the next proof. Makes one attempt.

@@ -432,6 +432,26 @@ pub trait Transport: Send + Sync + 'static {
         Err(unsupported(to, "prove"))
     }
 
+    /// `CopyService.ListRevocations`.
+    async fn list_revocations(
+        &self,
+        to: &Endpoint,
+        request: copy::ListRevocationsRequest,
+        timeout: Duration,
+    ) -> Result<copy::ListRevocationsResponse> {
+        Err(unsupported(to, "list_revocations"))
+    }
+
+    /// `CopyService.CarryRevocations`.
+    async fn carry_revocations(
+        &self,
+        to: &Endpoint,
+        request: copy::CarryRevocationsRequest,
+        timeout: Duration,
+    ) -> Result<copy::CarryRevocationsResponse> {
+        Err(unsupported(to, "carry_revocations"))
+    }
+
     /// `AdminService.Status`.
     async fn status(
         &self,
@@ -726,6 +746,8 @@ macro_rules! unary_rpcs {
             list_links(copy_service, copy::ListLinksRequest) -> copy::ListLinksResponse, write: false;
             list_forks(copy_service, copy::ListForksRequest) -> copy::ListForksResponse, write: false;
             prove(copy_service, copy::ProveRequest) -> copy::ProveResponse, write: false;
+            list_revocations(copy_service, copy::ListRevocationsRequest) -> copy::ListRevocationsResponse, write: false;
+            carry_revocations(copy_service, copy::CarryRevocationsRequest) -> copy::CarryRevocationsResponse, write: true;
             status(admin_service, admin::StatusRequest) -> admin::StatusResponse, write: false;
             transfer_leader(admin_service, admin::TransferLeaderRequest) -> admin::TransferLeaderResponse, write: true;
             drain(admin_service, admin::DrainRequest) -> admin::DrainResponse, write: true;

@@ -191,6 +191,8 @@ transport! {
         list_links(copies, copy::ListLinksRequest) -> copy::ListLinksResponse, false;
         list_forks(copies, copy::ListForksRequest) -> copy::ListForksResponse, false;
         prove(copies, copy::ProveRequest) -> copy::ProveResponse, false;
+        list_revocations(copies, copy::ListRevocationsRequest) -> copy::ListRevocationsResponse, false;
+        carry_revocations(copies, copy::CarryRevocationsRequest) -> copy::CarryRevocationsResponse, true;
         status(admins, admin::StatusRequest) -> admin::StatusResponse, false;
     }
     streams {

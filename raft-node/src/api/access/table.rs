@@ -57,7 +57,7 @@ pub(super) struct Table {
     /// By their hashes. They are not among the `tokens`, so none of them can be presented as one.
     pub logins: HashMap<[u8; 32], Arc<KnownLogin>>,
     /// Whether any principal has a revoked certificate.
-    has_revocations: bool,
+    pub has_revocations: bool,
 }
 
 impl Table {
