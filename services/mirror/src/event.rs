@@ -25,6 +25,8 @@ pub enum Event {
     Revived,
     /// What a forced promotion has lost. A runner reports it once.
     Lost(Loss),
+    /// These principals have lost at one site what the other has revoked.
+    Revoked { principals: Vec<String> },
     /// The link was extended to all partitions of these topics.
     Extended { topics: BTreeSet<String> },
     /// The link covers only some partitions of these topics. `why` it was not extended.
@@ -46,6 +48,9 @@ impl fmt::Display for Event {
             Self::Sealed { term } => write!(f, "the old source is sealed with term {term}"),
             Self::Revived => {
                 write!(f, "the old source is back, so the promoted site has the link again")
+            }
+            Self::Revoked { principals } => {
+                write!(f, "carried revocations of {}", principals.join(", "))
             }
             Self::Extended { topics } => write!(
                 f,

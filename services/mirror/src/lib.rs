@@ -12,6 +12,7 @@
 //! | `packer` | turns cuts into requests, keeping atomic changes together; no I/O |
 //! | `run` | one runner's turn at a link: a lane for each source group, a prover for each target node |
 //! | `service` | the runner: standby, direction, outages |
+//! | `revocations` | what the runner carries besides logs |
 //! | `switch`, `drain` | the planned switch; how it waits for Kafka's transactions |
 //! | `failover`, `loss` | the forced promotion; what a promotion lost, and the rejoin |
 //! | `agreement`, `follow`, `retired` | up to where two sites agree; giving a copy another source; an old site that returns late |
@@ -34,6 +35,7 @@ mod observation;
 mod packer;
 pub mod planted;
 mod retired;
+mod revocations;
 mod rings;
 mod run;
 mod service;

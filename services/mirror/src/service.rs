@@ -45,6 +45,14 @@ impl Mirror {
     /// Only if waiting can't help: the link doesn't exist or doesn't join these sites, or a site refuses the
     /// credentials from the start.
     pub async fn run(&self, runner: &str, stop: impl Future<Output = ()>) -> Result<()> {
+        tokio::select! {
+            biased;
+            never = Box::pin(self.keep_carrying_revocations()) => match never {},
+            ended = self.copy_until(runner, stop) => ended,
+        }
+    }
+
+    async fn copy_until(&self, runner: &str, stop: impl Future<Output = ()>) -> Result<()> {
         let mut service = Service {
             mirror: self,
             admitted: false,

@@ -143,6 +143,7 @@ fn log(event: &Event, output: Output) {
         Event::Sealed { term } => ("sealed", json!({ "term": term })),
         Event::Extended { topics } => ("extended", json!({ "topics": topics })),
         Event::Partial { topics, .. } => ("partial", json!({ "topics": topics })),
+        Event::Revoked { principals } => ("revoked", json!({ "principals": principals })),
         Event::Revived => ("revived", json!({})),
         Event::Lost(loss) => ("lost", loss_document(loss, None)),
     };

@@ -235,7 +235,12 @@ impl Checks<'_> {
                 format!("{name} is revoked at the source, but the mirror has its own {name}");
             report.warn(what).fix(self.mirror.command(format!("access revoke {name}")));
         }
-        for name in plan.revoked() {
+        // A link leaves the limits of a principal that it removes.
+        let is_empty = |name: &str| {
+            let namesake = self.mirror.principals.as_ref().and_then(|ours| find(ours, name));
+            namesake.is_some_and(|it| it.rules.is_empty() && it.tokens.is_empty())
+        };
+        for name in plan.revoked().filter(|name| !is_empty(name)) {
             let what = format!("{name} or one of its tokens is revoked only at the source");
             self.harm(report, what)
                 .fix(self.with_source(format!("access copy --principal {name}")));
