@@ -3,7 +3,7 @@
 use std::{
     collections::BTreeMap,
     ffi::OsString,
-    fmt, io,
+    fmt,
     path::{Path, PathBuf},
 };
 
@@ -94,7 +94,7 @@ impl Loaded {
 pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let (mut layers, mut file) = (Layers::default(), None);
     if let Some(path) = &sources.file {
-        match read(path) {
+        match quorate_tls::material::plain_text(path) {
             Ok(text) => {
                 layers.file(path, &text);
                 file = Some(ConfigFile { path: path.clone(), author: Author::of(&text) });
@@ -115,15 +115,6 @@ pub fn load(sources: &Sources) -> Result<Loaded, ConfigError> {
     let mut loaded = layers.finish(sources.file.as_deref())?;
     loaded.config.file = file;
     Ok(loaded)
-}
-
-/// The text of a file of limited size. A replaced character could make a path name another folder.
-fn read(path: &Path) -> io::Result<String> {
-    let text = quorate_tls::material::plain_text(path)?;
-    match text.lines().position(|line| line.contains(char::REPLACEMENT_CHARACTER)) {
-        Some(index) => Err(io::Error::other(format!("line {} is not valid UTF-8", index + 1))),
-        None => Ok(text),
-    }
 }
 
 /// The values set so far, each checked individually.

@@ -180,11 +180,12 @@ mod tests {
 
     #[test]
     fn a_key_has_one_form() {
-        let all = keys(br#"{"keys": ["a", "", {"key": "b"}, {"key_base64": "/w=="}]}"#).unwrap();
+        let body = r#"{"keys": ["a", "", {"key": "b"}, {"key_base64": "/w=="}]}"#;
+        let all = keys(&body.into()).unwrap();
         assert_eq!(all, [&b"a"[..], b"", b"b", b"\xff"]);
         for wrong in ["7", "{}", r#"{"key": "a", "key_base64": "YQ=="}"#, r#"{"key": "a", "x": 1}"#]
         {
-            assert!(keys(format!(r#"{{"keys": [{wrong}]}}"#).as_bytes()).is_err(), "{wrong}");
+            assert!(keys(&format!(r#"{{"keys": [{wrong}]}}"#).into()).is_err(), "{wrong}");
         }
     }
 }
