@@ -164,12 +164,13 @@ fn what_a_record_is() {
     assert_eq!(append(&["--format", "null"], b"c\nd\0\0e").0, Some(0));
     assert_eq!(append(&["--format", "len-prefixed"], b"\0\0\0\x02f\n\0\0\0\0").0, Some(0));
     assert_eq!(append(&["--format", "whole"], b"g\nh\n").0, Some(0));
-    assert_eq!(append(&["--key-separator", "="], b"k=v\nnone\n").0, Some(0));
+    assert_eq!(append(&["--key-separator", "="], b"k=v\n").0, Some(0));
+    assert_eq!(append(&[], b"none\n").0, Some(0));
     let json = cluster.ok(&["read", "l", "--format", "json"]);
     let records: Vec<serde_json::Value> =
         json.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     let values: Vec<&str> = records.iter().map(|r| r["value"].as_str().unwrap()).collect();
-    assert_eq!(values, ["a\r", "", "b", "c\nd", "", "e", "f\n", "", "g\nh\n", "v", "none"]);
+    assert_eq!(values, ["a", "", "b", "c\nd", "", "e", "f\n", "", "g\nh\n", "v", "none"]);
     assert_eq!((&records[9]["key"], &records[10]["key"]), (&"k".into(), &serde_json::Value::Null));
 
     let (code, message) = append(&["--format", "len-prefixed"], b"\0\0\0\x09short");

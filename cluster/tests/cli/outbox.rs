@@ -160,7 +160,8 @@ fn refused_records_are_set_aside_and_the_others_arrive_once() {
     let dir = cluster.path("outbox");
     let folder = dir.to_str().unwrap();
     let keyed = ["--key-separator", "="];
-    assert_ends(stage(&cluster, &dir, &keyed, "a=1\nno key\nb=2\n"), 3, "set aside 1 record");
+    let records = r#"{"key": "a", "value": "1"} "no key" {"key": "b", "value": "2"}"#;
+    assert_ends(stage(&cluster, &dir, &["--format", "json"], records), 3, "set aside 1 record");
     assert_ends(stage(&cluster, &dir, &keyed, "c=3\n"), 0, "has 1 record set aside");
     block_on(async {
         let outbox = client_of(&cluster).outbox(&dir, "l").open().await.unwrap();

@@ -50,6 +50,18 @@ fn there_is_no_progress_bar_while_the_user_types() {
 }
 
 #[test]
+fn a_record_cannot_control_the_terminal() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&["log", "create", "t", "--table"]);
+    cluster.ok(&["put", "t", "k", "\x1b[2J"]);
+    for command in [&["read", "t"][..], &["get", "t", "k", "--format", "raw"]] {
+        let (code, shown) = on_a_terminal(&cluster, command, "");
+        assert_eq!((code, shown.trim_end()), (Some(0), "\\u{1b}[2J"));
+        assert_eq!(cluster.ok(command).trim_end(), "\x1b[2J", "a pipe gets the bytes");
+    }
+}
+
+#[test]
 fn colour_questions_and_a_progress_bar() {
     let cluster = Cluster::start();
     let file = cluster.path("input");

@@ -26,17 +26,9 @@ fn separators_can_have_escapes() {
         let args = ["append", log, "--create", "--key-separator", separator];
         let output = cluster.quorate_with(&args, input);
         assert!(output.status.success(), "{output:?}");
-        text(&output.stderr)
     };
-    let message = append("tab", "\\t", b"k1\tv1\nk2\tv2\n");
-    assert!(!message.contains("no record has a key"), "{message}");
+    append("tab", "\\t", b"k1\tv1\nk2\tv2\n");
     assert_eq!(records(&cluster, "tab"), [pair("k1", "v1"), pair("k2", "v2")]);
-    let message = append("none", ";", b"k1,v1\n");
-    assert!(
-        message.contains("no record has a key: the separator \";\" does not occur"),
-        "{message}"
-    );
-    assert_eq!(records(&cluster, "none"), [(None, "k1,v1".to_owned())]);
     append("hex", "\\x1f", b"k\x1fv\n");
     assert_eq!(records(&cluster, "hex"), [pair("k", "v")]);
 }
@@ -56,9 +48,9 @@ fn files_as_windows_saves_them() {
     assert_eq!(append("keyed", csv, &["--key-separator", ","]).0, Some(0));
     assert_eq!(records(&cluster, "keyed"), [pair("id", "amount"), pair("1", "10")]);
     assert_eq!(append("plain", csv, &[]).0, Some(0));
-    assert_eq!(cluster.ok_bytes(&["read", "plain"]), csv, "lines are taken byte for byte");
-    assert_eq!(append("asked", csv, &["--encoding", "utf-8"]).0, Some(0));
-    assert_eq!(cluster.ok_bytes(&["read", "asked"]), csv[3..]);
+    assert_eq!(cluster.ok(&["read", "plain"]), "id,amount\n1,10\n");
+    assert_eq!(append("raw", csv, &["--encoding", "raw"]).0, Some(0));
+    assert_eq!(cluster.ok_bytes(&["read", "raw"]), csv);
 
     assert_eq!(
         append("marked", &utf16("\u{feff}größer,1\r\n"), &["--key-separator", ","]).0,
@@ -69,7 +61,7 @@ fn files_as_windows_saves_them() {
     assert_eq!((code, message.contains("--encoding utf-16le")), (Some(1), true), "{message}");
     assert_eq!(cluster.next_offset("unmarked"), 0, "nothing was appended");
     assert_eq!(append("unmarked", &utf16("h\r\na\r\n"), &["--encoding", "utf-16le"]).0, Some(0));
-    assert_eq!(cluster.ok(&["read", "unmarked"]), "h\r\na\r\n");
+    assert_eq!(cluster.ok(&["read", "unmarked"]), "h\na\n");
 }
 
 /// With its key and headers. Other records have no field `deleted`.
@@ -103,7 +95,8 @@ fn a_record_that_deletes_its_key_can_be_copied() {
 fn a_log_can_be_copied() {
     let cluster = Cluster::start();
     cluster.quorate_with(&["append", "a", "--create", "--format", "whole"], b"two\nlines");
-    cluster.quorate_with(&["append", "a", "--key-separator", "="], b"k=v\n=\nnone\nb=\xff\x00\n");
+    cluster.quorate_with(&["append", "a", "--key-separator", "="], b"k=v\n=\nb=\xff\x00\n");
+    cluster.quorate_with(&["append", "a"], b"none\n");
     let headers = "{\"value\":\"\",\"headers\":[{\"name\":\"h\",\"value_hex\":\"ff\"},{\"name\":\"h\",\"value\":\"\"}]}\n";
     let output = cluster.quorate_with(&["append", "a", "--format", "json"], headers.as_bytes());
     assert!(output.status.success(), "{output:?}");
@@ -147,7 +140,7 @@ fn json_events_get_their_keys() {
         (&["--format", "json"], br#"{"key": "7", "value": {"c": {"id": 7}}}"#),
         (&["--key-field", "c.id"], b"{\"c\":{\"id\":7}}\r\n\r\n"),
         (&["--key-field", "c.id"], pretty.as_bytes()),
-        (&["--key-field", "c.id", "--format", "json"], &utf16("{\"c\":{\"id\":7}}")),
+        (&["--key-field", "c.id", "--format", "json"], &utf16("\u{feff}{\"c\":{\"id\":7}}")),
     ];
     for (options, input) in table {
         let (code, message) = append(&cluster, options, input);
@@ -169,28 +162,39 @@ fn json_events_get_their_keys() {
     assert_eq!(cluster.next_offset("l"), 4);
 }
 
-/// The bytes are stored unchanged, also from a pipe.
 #[test]
-fn likely_mistakes_get_a_notice() {
+fn ambiguous_input_is_refused_and_the_error_says_what_was_appended() {
     let cluster = Cluster::of(1);
-    assert_eq!(append(&cluster, &[], b"a\n"), (Some(0), "created the log l\n".to_owned()));
-    assert_eq!(append(&cluster, &[], b"b\n"), (Some(0), String::new()));
-    let table: [(&[&str], &[u8], &str); 4] = [
-        (&["--expected-offset", "2"], b"c\r\n", "Windows line ends"),
-        (&[], b"\x1f\x8b\x08\n", "compressed with gzip"),
-        (&["--key-separator", "="], b"k=d\ne\n", "line 2 lacks the separator"),
-        (&["--key-separator", "="], b"f\nk=g\nh\n", "2 records have no key"),
+    let table: [(&[u8], &str); 3] = [
+        (b"\x1f\x8b\x08\n", "compressed with gzip; nothing was appended"),
+        (b"a\rb\r", "carriage return"),
+        (b"{\n \"a\": 1\n}\n", "--format documents"),
     ];
-    for (options, input, why) in table {
-        let (code, message) = append(&cluster, options, input);
-        assert_eq!((code, message.contains(why)), (Some(0), true), "{message}");
+    for (input, why) in table {
+        let (code, message) = append(&cluster, &[], input);
+        assert_eq!((code, message.contains(why)), (Some(1), true), "{message}");
     }
-    assert_eq!(cluster.ok_bytes(&["read", "l"]), b"a\nb\nc\r\n\x1f\x8b\x08\nd\ne\nf\ng\nh\n");
 
-    let output = cluster.quorate_with(&["append", "m", "--create", "--output", "json"], b"a\r\n");
-    let summary: serde_json::Value = serde_json::from_slice(&output.stdout).expect("JSON");
-    assert_eq!(summary["created"], true);
-    assert!(summary["notices"][0].to_string().contains("Windows line ends"), "{summary}");
+    cluster.ok(&["topic", "create", "t", "--partitions", "2"]);
+    let file = cluster.path("input");
+    std::fs::write(&file, "a=1\nb\nc=3\n").unwrap();
+    let outbox = cluster.path("outbox");
+    let table: [(&[&str], &str); 5] = [
+        (&["append", "l", "--expected-offset", "0"], "nothing was appended"),
+        (&["append", "l"], "the record before it is in the log"),
+        (&["append", "l", "--after", "1d"], "the first 1 records are scheduled"),
+        (&["topic", "produce", "t"], "the topic has the input up to record 1"),
+        (&["append", "l", "--outbox", outbox.to_str().unwrap()], "the outbox has taken 1 record"),
+    ];
+    for (command, so_far) in table {
+        let output =
+            cluster.quorate(&[command, &[file.to_str().unwrap(), "--key-separator", "="]].concat());
+        let message = text(&output.stderr);
+        assert!(!output.status.success(), "{command:?}");
+        assert!(message.contains("line 2: it lacks the key separator \"=\""), "{message}");
+        assert!(message.contains(so_far), "{message}");
+    }
+    assert!(records(&cluster, "l").iter().all(|record| *record == pair("a", "1")));
 }
 
 #[test]

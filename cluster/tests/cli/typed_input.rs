@@ -146,22 +146,24 @@ fn an_empty_pipe_replaces_no_value() {
 }
 
 #[test]
-fn blank_lines_are_no_rows_of_a_table_but_are_records_of_a_log() {
+fn blank_lines_between_keyed_lines_are_skipped() {
     let cluster = with_table();
     cluster.ok(&words("log create l"));
-    for (log, records) in [("t", 2), ("l", 4)] {
+    for log in ["t", "l"] {
         stderr(&cluster, &format!("append {log} --key-separator ="), b"a=1\n \r\nb=2\n\n", 0);
-        assert_eq!(cluster.next_offset(log), records);
+        assert_eq!(cluster.next_offset(log), 2);
     }
     has(&stderr(&cluster, "append t --key-separator =", b"\nc\n", 1), "line 2: it lacks");
     has(&stderr(&cluster, "append t", b"c\n", 1), "--key-separator");
 }
 
 #[test]
-fn quoted_keys_get_a_notice_unless_they_are_read_as_csv() {
+fn quoted_keys_are_refused_unless_a_format_is_named() {
     let cluster = with_table();
     let input = b"\"tea, green\",1\n";
-    has(&stderr(&cluster, "append t --key-separator ,", input, 0), "add --format csv");
+    has(&stderr(&cluster, "append t --key-separator ,", input, 1), "add --format csv");
+    stderr(&cluster, "append t --key-separator , --format lines", input, 0);
+    assert_eq!(cluster.ok(&["get", "t", "\"tea"]), " green\",1\n");
     stderr(&cluster, "append t --key-separator , --format csv", input, 0);
     assert_eq!(cluster.ok(&["get", "t", "tea, green"]), "1\n");
     has(&stderr(&cluster, "append t --format csv", input, 0), "if it is data, use --columns");
@@ -176,7 +178,6 @@ fn a_spreadsheet_is_loaded_and_resumed_after_a_correction() {
     append.push(file.to_str().unwrap());
     fs::write(&file, b"name;price\r\ntea;1\r\ncaf\xe9;\"2,50\r\n\x80\"\r\n;\r\n").unwrap();
     let refusal = cluster.fails(&append, 1);
-    has(&refusal, "line 1 names the columns \"name\", \"price\"");
     has(&refusal, "line 3: it is not UTF-8");
     append.extend(["--encoding", "windows-1252"]);
     cluster.ok(&append);

@@ -61,6 +61,23 @@ fn a_tail_resumes_without_loss_or_repetition() {
 }
 
 #[test]
+fn without_a_majority_tails_are_refused_as_reads_are() {
+    let mut cluster = Cluster::start();
+    let gateway = Gateway::start(&cluster, &["--timeout", "1s"]);
+    cluster.ok(&["topic", "create", "l", "--partitions", "1"]);
+    gateway.post("l", "text/plain", "old").with(200);
+    let survivor = cluster.leader();
+    (1..=3).filter(|node| *node != survivor).for_each(|node| cluster.kill_node(node));
+    let tail = ["tail", "l", "--last", "1", "--limit", "1", "--timeout", "1s"];
+    assert!(!cluster.quorate(&tail).status.success());
+    for path in ["/v1/logs/l/tail?last=1", "/v1/topics/l/tail?from=oldest"] {
+        assert!(gateway.tail(path, None).status >= 500, "{path}");
+    }
+    assert_eq!(cluster.ok(&[&tail[..], &["--consistency", "eventual"]].concat()), "old\n");
+    assert_eq!(gateway.tail("/v1/logs/l/tail?last=1&max_staleness=any", None).record().0, "old");
+}
+
+#[test]
 fn without_nodes() {
     let mut cluster = Cluster::of(1);
     let gateway = Gateway::start(&cluster, &["--timeout", "1s"]);
