@@ -38,8 +38,8 @@ pub struct Retention {
 }
 
 fn ms(time: Duration) -> u64 {
-    // 0 would be refused.
-    u64::try_from(time.as_millis()).unwrap_or(u64::MAX).max(1)
+    // Only zero stays zero. Nodes refuse it, because it could mean "keep nothing" or "no limit".
+    u64::try_from(time.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
 impl Retention {

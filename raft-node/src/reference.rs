@@ -139,7 +139,7 @@ fn advice(kind: ErrorKind) -> &'static str {
         ErrorKind::NotAuthenticated => "send a valid certificate or token",
         ErrorKind::NotAllowed => "ask an administrator of the cluster for the permission",
         ErrorKind::LogFull => {
-            "trim the log, or raise one limit: `quorate log retention LOG --update --max-records N`"
+            "trim the log, or raise one limit: `quorate log retention LOG --max-records N`"
         }
         ErrorKind::CursorNotFound => "check its name, or set `create` in the claim",
         ErrorKind::ClaimLost => "discard unfinished work, and claim again",

@@ -123,7 +123,7 @@ pub struct FanoutArgs {
     #[arg(long, value_name = "N", default_value_t = 1000)]
     pub rate: u32,
     /// Size of each record's value
-    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = units::parse_bytes)]
+    #[arg(long, value_name = "SIZE", default_value = "128B", value_parser = units::parse_bytes)]
     pub size: u64,
     /// Measure this many times with and without subscribers
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = value_parser!(u32).range(1..=100))]
@@ -164,7 +164,7 @@ pub struct RestartArgs {
     #[arg(long, value_name = "N", default_value_t = 10_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000))]
     pub records: u64,
     /// Size of each record's value
-    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = units::parse_bytes)]
+    #[arg(long, value_name = "SIZE", default_value = "128B", value_parser = units::parse_bytes)]
     pub size: u64,
     /// Records in each append
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = value_parser!(u32).range(1..=4096))]
@@ -186,7 +186,7 @@ pub struct SoakArgs {
     #[arg(long, value_name = "N", default_value_t = 256, value_parser = value_parser!(u32).range(1..=65_536))]
     pub clients: u32,
     /// Size of each record's value
-    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = units::parse_bytes)]
+    #[arg(long, value_name = "SIZE", default_value = "128B", value_parser = units::parse_bytes)]
     pub size: u64,
     /// Keep the nodes busy for this long
     #[arg(long, value_name = "TIME", default_value = "10m", value_parser = units::parse_duration)]
@@ -253,7 +253,7 @@ pub struct TurnsArgs {
     #[arg(long, value_enum, default_value_t)]
     pub mode: AppendMode,
     /// Size of each record's value
-    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = units::parse_bytes)]
+    #[arg(long, value_name = "SIZE", default_value = "128B", value_parser = units::parse_bytes)]
     pub size: u64,
     /// Measure each cluster this many times
     #[arg(long, value_name = "N", default_value_t = 9, value_parser = value_parser!(u32).range(1..=100))]
@@ -300,7 +300,7 @@ pub struct WorkersArgs {
     #[arg(long, value_name = "N", default_value_t = 1_000_000, value_parser = value_parser!(u64).range(1..=1_000_000_000))]
     pub records: u64,
     /// Size of each record's value
-    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = units::parse_bytes)]
+    #[arg(long, value_name = "SIZE", default_value = "128B", value_parser = units::parse_bytes)]
     pub size: u64,
     /// Read the log this many times in each way
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = value_parser!(u32).range(1..=100))]

@@ -288,7 +288,7 @@ pub struct Load {
     #[arg(long, value_name = "N", default_value_t = 0, value_parser = value_parser!(u32).range(0..=4096))]
     pub connections: u32,
     /// Size of each record's value
-    #[arg(long, value_name = "SIZE", default_value = "128", value_parser = units::parse_bytes)]
+    #[arg(long, value_name = "SIZE", default_value = "128B", value_parser = units::parse_bytes)]
     pub size: u64,
     /// Measure for this long
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = units::parse_duration)]

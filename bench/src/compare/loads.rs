@@ -81,7 +81,7 @@ fn bench(target: Target, variant: &'static str, ask: Ask, args: &str) -> Bench {
 
 fn appends(callers: u32, size: u32) -> Row {
     use Target::System;
-    let load = format!("--clients {callers} --size {size}");
+    let load = format!("--clients {callers} --size {size}B");
     let to = |id, variant, name: &str| {
         bench(System(id), variant, Ask::Writers, &format!("{name} {load}"))
     };
@@ -90,7 +90,7 @@ fn appends(callers: u32, size: u32) -> Row {
     if callers >= STREAM_IN_FLIGHT {
         let streams = callers / STREAM_IN_FLIGHT;
         let args = format!(
-            "append --mode stream --clients {streams} --in-flight {STREAM_IN_FLIGHT} --size {size}"
+            "append --mode stream --clients {streams} --in-flight {STREAM_IN_FLIGHT} --size {size}B"
         );
         benches.push(bench(System(Id::Quorate), "stream", Ask::Writers, &args));
     }
@@ -99,7 +99,7 @@ fn appends(callers: u32, size: u32) -> Row {
     benches.push(to(Id::NatsDefault, "", "nats-publish"));
     benches.push(to(Id::Redis, "", "redis-xadd"));
     if callers == 1 {
-        benches.push(bench(Target::Disk, "", Ask::All, &format!("disk --size {size}")));
+        benches.push(bench(Target::Disk, "", Ask::All, &format!("disk --size {size}B")));
     }
     let title = match callers {
         1 => format!("append, one at a time, {}", bytes(size)),
@@ -121,10 +121,10 @@ fn batches(size: u32) -> Row {
     use Target::System;
     let (clients, in_flight, batch) = (4, 8, 64);
     let args = format!(
-        "append --mode stream --clients {clients} --in-flight {in_flight} --batch {batch} --size {size}"
+        "append --mode stream --clients {clients} --in-flight {in_flight} --batch {batch} --size {size}B"
     );
     let callers = clients * in_flight * batch;
-    let nats = format!("nats-publish --clients {callers} --size {size}");
+    let nats = format!("nats-publish --clients {callers} --size {size}B");
     let benches = vec![
         bench(System(Id::Quorate), "64 records a request", Ask::Writers, &args),
         bench(System(Id::NatsAlways), "", Ask::Writers, &nats),
@@ -261,7 +261,7 @@ mod tests {
     fn a_row_is_fair() {
         let value = |bench: &Bench, option: &str| {
             let at = bench.args.iter().position(|a| a == option)?;
-            bench.args[at + 1].parse::<u32>().ok()
+            bench.args[at + 1].trim_end_matches('B').parse::<u32>().ok()
         };
         for row in rows().iter().filter(|row| ["append", "batches"].contains(&row.group)) {
             for bench in &row.benches {

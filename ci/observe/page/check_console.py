@@ -111,7 +111,7 @@ def rows_are_looked_up_and_listed_by_prefix(browser: Browser, cluster: Cluster, 
 
 
 def rows_show_when_they_expire(browser: Browser, cluster: Cluster, pictures: Path) -> None:
-    cluster.create("log", "create", "sessions", "--table", "--default-ttl", "750m")
+    cluster.create("log", "create", "sessions", "--table", "--default-ttl", "750min")
     cluster.quorate("put", "sessions", "a", "default")
     cluster.quorate("put", "sessions", "b", "own", "--ttl", "100h")
     cluster.quorate("put", "sessions", "c", "kept", "--ttl", "never")

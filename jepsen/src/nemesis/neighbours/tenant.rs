@@ -109,7 +109,7 @@ impl Tenant {
             Quota::BytesPerSecond(bytes) => ("--bytes-per-s", bytes),
             Quota::StoredBytes(bytes) => ("--stored-bytes", bytes),
         };
-        self.change_access(&["add", &self.principal, option, &bytes.to_string()]).await
+        self.change_access(&["add", &self.principal, option, &format!("{bytes}B")]).await
     }
 
     pub(super) async fn remove(&self) -> Result<()> {

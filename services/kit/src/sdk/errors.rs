@@ -122,9 +122,7 @@ impl Failure {
 
 fn advice_when_full(reason: Option<&ErrorReason>) -> String {
     let raise = |log: &str| {
-        format!(
-            "raise the limit with quorate log retention --update --max-records N {log} (or --max-bytes)"
-        )
+        format!("raise the limit with quorate log retention --max-records N {log} (or --max-bytes)")
     };
     match reason {
         Some(ErrorReason::FullQueue(log)) => {
@@ -138,7 +136,7 @@ fn advice_when_full(reason: Option<&ErrorReason>) -> String {
             format!("{}; a queue also needs --trim-acknowledged", raise(&shell::operand(log)))
         }
         Some(ErrorReason::NeverFits { log: Some(log) }) => format!(
-            "append less at a time, or raise the limit with quorate log retention --update --max-bytes SIZE {} \
+            "append less at a time, or raise the limit with quorate log retention --max-bytes SIZE {} \
              (or --max-records)",
             shell::operand(log)
         ),
