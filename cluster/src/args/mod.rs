@@ -230,7 +230,7 @@ mod tests {
     fn contradictions_are_refused() {
         for line in [
             "quorate read l --from 1 --last 2",
-            "quorate read l --from-timestamp 1 --last 2",
+            "quorate read l --from-timestamp 1h --last 2",
             "quorate append l --producer-id xyz",
             "quorate append l --producer-id 00112233445566778899aabbccddeeff --expected-offset 3",
             "quorate append l --batch-records 0",
