@@ -207,7 +207,7 @@ fn holds_keep_records_and_a_gap_is_named_beyond_them() {
     assert_eq!([&round["records"], &round["new_gaps"]], [10, 0]);
     cluster.wait("archived records are trimmed", |c| start_offset(c, "l") == 8);
 
-    once(&cluster, &["--hold-bytes", "1"]);
+    once(&cluster, &["--hold-bytes", "1B"]);
     append(&cluster, "l", 10);
     cluster.wait("the hold is exceeded", |c| start_offset(c, "l") == 18);
     let (_, warnings) = once(&cluster, &[]);

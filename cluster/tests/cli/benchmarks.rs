@@ -71,7 +71,7 @@ fn a_failover_is_measured_with_tls_and_groups_and_another_program() {
 #[test]
 fn overload_is_reported() {
     let report = bench(
-        "overload --duration 1s --peak-duration 1s --size 128 --connections 4 \
+        "overload --duration 1s --peak-duration 1s --size 128B --connections 4 \
          --set limits.inflight_appends=8",
     );
     let count = |name: &str| report[name].as_u64().expect("a number");
@@ -171,7 +171,7 @@ fn splits_growth_and_idle_groups_are_measured() {
 #[test]
 fn loads_are_measured() {
     let cluster = Cluster::start();
-    let quick = ["--count", "50", "--clients", "4", "--warm-up", "0", "--size", "100"];
+    let quick = ["--count", "50", "--clients", "4", "--warm-up", "0", "--size", "100B"];
     for (name, more) in [
         ("append", &["--mode", "sdk"][..]),
         ("append", &["--mode", "unary", "--batch", "3"]),

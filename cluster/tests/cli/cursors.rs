@@ -40,11 +40,13 @@ fn a_change_of_a_cursor_names_what_it_creates_skips_and_removes() {
         run("cursor hold l typo --max-age 3d --shared").starts_with("created the new cursor typo")
     );
     // An existing cursor keeps its mode without --shared.
-    assert!(
-        run("cursor hold l typo --max-bytes 1MiB").starts_with("removed --max-age\ntypo, shared")
-    );
+    assert!(run("cursor hold l typo --max-bytes 1MiB").starts_with("typo, shared"));
+    let hold = || cluster.json(&["cursor", "show", "l", "typo"])["hold"].clone();
+    assert_eq!(hold(), serde_json::json!({"max_bytes": 1 << 20, "max_age_ms": 259_200_000}));
+    run("cursor hold l typo --unset max-age");
+    assert_eq!(hold(), serde_json::json!({"max_bytes": 1 << 20, "max_age_ms": null}));
     assert!(run("cursor move l typo --to end").contains("3 unacknowledged records are skipped"));
     assert!(run("cursor move l typo --to-timestamp 1h").contains("  offset   0\n"));
-    assert!(run("cursor move l typo --to-timestamp 2200-01-01").contains("  offset   3\n"));
+    assert!(run("cursor move l typo --to-timestamp now").contains("  offset   3\n"));
     assert!(cluster.fails(&["consume", "l", "--cursor", "typo"], 1).contains("add --shared"));
 }

@@ -194,8 +194,8 @@ fn a_record_that_exceeds_a_whole_limit_is_set_aside_alone() {
     let cluster = Cluster::of(1);
     prepare(&cluster);
     let input = format!("a=1\nlarge={}\nb=2\n", "x".repeat(2000));
-    let log = ["--max-bytes", "1000", "--refuse-when-full"];
-    let table = ["--table", "--max-table-bytes", "1000"];
+    let log = ["--max-bytes", "1000B", "--refuse-when-full"];
+    let table = ["--table", "--max-table-bytes", "1000B"];
     for (folder, limit) in [("log", log), ("table", table)] {
         cluster.ok(&["log", "delete", "l", "--yes"]);
         cluster.ok(&[&["log", "create", "l"][..], &limit].concat());

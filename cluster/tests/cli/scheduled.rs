@@ -116,7 +116,7 @@ fn a_record_that_is_too_large_for_its_log_holds_up_no_other() {
     schedule(&cluster, "jobs --create --after 1d", "tomorrow\n");
     cluster.ok(&words("log table-limits {jobs}-later --expiry off"));
     schedule(&cluster, "jobs --after 0s", &format!("{large}small\n"));
-    cluster.ok(&words("log retention jobs --max-bytes 1000 --refuse-when-full"));
+    cluster.ok(&words("log retention jobs --max-bytes 1000B --refuse-when-full"));
     cluster.ok(&words("log table-limits {jobs}-later --expiry on"));
     await_values(&cluster, "jobs", "small\n");
     cluster.wait("the alarm", |c| text(&c.quorate(&["status"]).stdout).contains("{jobs}-later"));
@@ -124,7 +124,7 @@ fn a_record_that_is_too_large_for_its_log_holds_up_no_other() {
     let refused = cluster.quorate_with(&words("append jobs --after 1h"), large.as_bytes());
     let said = text(&refused.stderr);
     assert!(refused.status.code() == Some(1) && said.contains("at most 1000 bytes"), "{said}");
-    cluster.ok(&words("log retention --update --max-bytes 1MiB jobs"));
+    cluster.ok(&words("log retention --max-bytes 1MiB jobs"));
     await_values(&cluster, "jobs", &format!("small\n{large}"));
 }
 

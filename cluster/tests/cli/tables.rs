@@ -158,7 +158,7 @@ fn bad_input_is_refused_without_effect() {
         ("log create u --max-table-bytes 1MiB", 2, "need --table"),
         ("log create plain --table --if-absent", 1, "can't become a table"),
         ("log table-limits plain --max-table-bytes 1MiB", 1, "not a table"),
-        ("log table-limits t --keep-deletions 1h --unset keep-deletions", 2, "both set and unset"),
+        ("log table-limits t --keep-deletions 1h --unset keep-deletions", 1, "both set and unset"),
     ] {
         let said = cluster.fails(&words(line), code);
         assert!(said.contains(message), "{line}: {said}");
@@ -254,7 +254,7 @@ fn every_node_answers_with_the_write_of_a_bookmark() {
 #[test]
 fn limits_are_shown_enforced_and_changed_one_by_one() {
     let cluster = Cluster::of(1);
-    let created = "log create t --table --max-table-bytes 100 --keep-deletions 1h --max-age 7d";
+    let created = "log create t --table --max-table-bytes 100B --keep-deletions 1h --max-age 7d";
     assert!(ok(&cluster, created).starts_with("table t created"));
     let value = "v".repeat(60);
     ok(&cluster, &format!("put t a {value}"));

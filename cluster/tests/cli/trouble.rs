@@ -152,7 +152,7 @@ fn a_file_that_grows_by_whole_batches_of_equal_lines() {
             "large",
             ["x\n"; 2].map(str::to_owned),
             "as large as that\n".to_owned(),
-            "--batch-bytes=36",
+            "--batch-bytes=36B",
         ),
     ] {
         let append = ["append", log, file.to_str().unwrap(), "--create", "--producer-id", PRODUCER];

@@ -99,7 +99,7 @@ fn an_idempotent_producer_is_not_told_to_retry_a_batch_that_never_fits() {
     let over_quota = producer.append("small.events", (id, 0, 0), &[&noise(1, 200_000)]);
     assert_eq!(over_quota, Err(RecordListTooLarge));
 
-    let limit = ["log", "retention", "small.events", "--max-bytes", "1000", "--refuse-when-full"];
+    let limit = ["log", "retention", "small.events", "--max-bytes", "1000B", "--refuse-when-full"];
     tenants.cluster.ok(&limit);
     let over_limit = producer.append("small.events", (id, 1, 0), &[&noise(1, 2000)]);
     assert_eq!(over_limit, Err(RecordListTooLarge));

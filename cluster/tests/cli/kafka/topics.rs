@@ -252,7 +252,7 @@ fn retention_is_that_of_the_logs(Site { a, b, logs, cluster, .. }: &mut Site) {
     assert_eq!(b.settings("r"), "retention.bytes=0 retention.ms=-1");
     assert_eq!(logs.retention("r"), [(None, Some(1)); 2]);
 
-    cluster.ok(&["log", "retention", "r", "--max-age", "1h"]);
+    cluster.ok(&["log", "retention", "r", "--max-age", "1h", "--unset", "max-bytes"]);
     assert_eq!(b.settings("r"), "retention.ms=3600000");
     assert_eq!(a.alter("r", &[("max.message.bytes", SET, "99")]), Ok(()));
     assert_eq!(a.produce("r", 1), Err(MessageTooLarge));
@@ -265,8 +265,15 @@ fn retention_is_that_of_the_logs(Site { a, b, logs, cluster, .. }: &mut Site) {
     assert_eq!((a.grow("r", 3), a.produce("r", 1)), (Ok(()), Ok(0)));
     assert_eq!(logs.retention("r"), [(Some(3_600_000), None); 3]);
 
-    assert_eq!((a.replace("r", "flush.ms", "7"), b.settings("r")), (Ok(()), "flush.ms=7".into()));
-    assert_eq!(logs.retention("r"), [(None, None); 3]);
+    // AlterConfigs resets the settings that it leaves out, but no limit.
+    assert_eq!(a.alter("r", &[("flush.messages", SET, "5")]), Ok(()));
+    assert_eq!(a.replace("r", "flush.ms", "7"), Ok(()));
+    let settings = b.settings("r");
+    assert!(
+        settings.starts_with("flush.ms=7 ") && settings.ends_with("retention.ms=3600000"),
+        "{settings}"
+    );
+    assert_eq!(logs.retention("r"), [(Some(3_600_000), None); 3]);
 }
 
 fn racing_changes_leave_all_partitions_alike(Site { a, b, logs, .. }: &mut Site) {

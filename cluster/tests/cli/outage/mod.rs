@@ -142,7 +142,7 @@ fn after_an_outage_a_topic_can_get_a_longer_retention_before_it_is_trimmed() {
     let mut cluster = Cluster::of(1);
     cluster.paste_ok(
         "quorate topic create sales --partitions 2 --set retention.ms=300000
-         quorate log create plain --max-age 5m
+         quorate log create plain --max-age 5min
          echo a | quorate append sales/1
          echo a | quorate append plain",
     );

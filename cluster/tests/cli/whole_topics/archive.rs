@@ -145,7 +145,6 @@ fn a_restored_partition_is_shown_without_retention_until_the_printed_command_has
     has(&site.ok(&describe), "retention is off in t/1");
     assert_eq!(site.json(&describe)["logs_with_other_limits"], json!(["t/1"]));
     let pasted = site.paste(&listed_commands(&restored));
-    assert!(!String::from_utf8_lossy(&pasted.stderr).contains("no unit"), "{pasted:?}");
     assert!(!site.ok(&describe).contains("note"), "{pasted:?}");
 }
 

@@ -130,7 +130,7 @@ fn a_gateway_finishes_a_change_in_the_name_of_a_principal_that_may_make_it() {
     set_default(&mut operator, 60_000);
     cluster.ok(&["log", "retention", "t/1", "--max-age", "1h"]);
     assert!(operator.alter_defaults(&[(DEFAULT, SET, "900000")]).is_err());
-    cluster.ok(&["log", "retention", "t/1", "--max-age", "1m"]);
+    cluster.ok(&["log", "retention", "t/1", "--max-age", "1min"]);
     drop(gateway);
     let gateway =
         Gateway::start(&cluster, &["--token-file", file.to_str().unwrap(), "--require-token"]);
