@@ -36,7 +36,7 @@ fn the_life_of_a_log() {
     assert_eq!((fields[0], &fields[2..]), ("3", &["-", "d"][..]), "{full}");
     let then = cluster.ok(&["read", "l", "--from-timestamp", fields[1]]);
     assert!(then.ends_with("d\n"), "{then}");
-    let old = cluster.ok(&["read", "l", "--from-timestamp", "2100-01-01T00:00:00Z"]);
+    let old = cluster.ok(&["read", "l", "--from-timestamp", "now"]);
     assert_eq!(old, "", "there is no newer record");
 
     cluster.ok(&["log", "trim", "l", "--before", "2"]);
@@ -72,7 +72,7 @@ fn only_the_newest_writer_appends() {
     assert_eq!(cluster.next_offset("l"), 2);
 }
 
-/// Times as people type them, also in the future.
+/// Times as people type them.
 #[test]
 fn from_a_time_on() {
     let cluster = Cluster::start();
@@ -87,19 +87,20 @@ fn from_a_time_on() {
         assert_eq!(from(seen), "early\n", "{seen}");
     }
     for beyond in [&(early / 1000 + 1000).to_string(), "2100-01-01T00:00:00Z"] {
-        assert_eq!(from(beyond), "", "{beyond}");
+        let message = cluster.fails(&["read", "l", "--from-timestamp", beyond], 2);
+        assert!(message.contains("is in the future"), "{message}");
     }
     let local = cluster
-        .command(&["read", "l", "--from-timestamp", "2100-01-01 12:00"])
+        .command(&["read", "l", "--from-timestamp", "2020-01-01 12:00"])
         .env("TZ", "EST5")
         .output()
         .unwrap();
     let message = text(&local.stderr);
-    assert!(message.starts_with("starting at 2100-01-01T12:00:00-05:00"), "{message}");
+    assert!(message.starts_with("starting at 2020-01-01T12:00:00-05:00"), "{message}");
     let message = cluster.fails(&["read", "l", "--from-timestamp", "soon"], 2);
     assert!(message.contains("use how long ago (10m"), "{message}");
 
-    // A tail from a moment in the future prints nothing before it.
+    // A tail from a moment that only this clock has not reached prints nothing before it.
     let moment = early + 3_000;
     let args = ["tail", "l", "--limit", "1", "--format", "json", "--from-timestamp"];
     let tail = cluster.command(&[&args[..], &[&moment.to_string()]].concat()).spawn().unwrap();

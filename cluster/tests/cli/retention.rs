@@ -52,28 +52,21 @@ fn a_reader_that_comes_too_late_is_told_how_much_it_has_missed() {
 }
 
 #[test]
-fn a_change_of_limits_names_what_it_removes_and_one_limit_can_be_changed_alone() {
+fn a_change_of_limits_touches_only_those_that_it_names() {
     let cluster = Cluster::of(1);
     let run = |line: &str| cluster.ok(&line.split(' ').collect::<Vec<_>>());
     run("log create l --max-records 100 --max-age 1h --refuse-when-full");
-    let kept = run("log retention l --update --max-records 200");
-    assert_eq!(
-        kept,
-        "l: at most 1h 00m, 200 records; refuses appends when full; no records are trimmed now\n"
-    );
-    assert!(run("log retention l --unset max-age").ends_with("\nremoved --max-age (1h 00m)\n"));
-    assert!(
-        cluster.fails(&["log", "retention", "l", "--refuse-when-full"], 2).contains("--update")
-    );
-    assert!(
-        run("log retention l --max-records 300 --dry-run")
-            .contains("would remove --refuse-when-full")
-    );
-    assert!(
-        run("log retention l --max-records 300").contains("removed --refuse-when-full; --update")
-    );
-    let none = cluster.json(&["log", "retention", "l", "--none"]);
-    assert_eq!(none["removed_limits"], serde_json::json!(["max_records"]));
+    for (options, retention) in [
+        ("--max-records 200", "at most 1h 00m, 200 records; refuses appends when full"),
+        ("--update --max-age 2h", "at most 2h 00m, 200 records; refuses appends when full"),
+        ("--unset max-age --max-records 300", "at most 300 records; refuses appends when full"),
+        ("--unset refuse-when-full", "at most 300 records"),
+        ("--refuse-when-full", "at most 300 records; refuses appends when full"),
+        ("--none", "keeps everything"),
+    ] {
+        let said = run(&format!("log retention l {options}"));
+        assert_eq!(said, format!("l: {retention}; no records are trimmed now\n"), "{options}");
+    }
 }
 
 #[test]
@@ -90,7 +83,7 @@ fn a_full_queue_accepts_work_again_once_all_cursors_have_acknowledged() {
     ]);
     cluster.quorate_with(&["append", "l"], b"a\nb\nc\n");
     let full = text(&cluster.quorate_with(&["append", "l"], b"d\n").stderr);
-    assert!(full.contains("3 of at most 3 records") && full.contains("--update"), "{full}");
+    assert!(full.contains("3 of at most 3 records"), "{full}");
     let peek = cluster.fails(&["consume", "l", "--cursor", "peek", "--start", "end"], 1);
     assert!(peek.contains("trimmed unread"), "{peek}");
     cluster.ok(&["cursor", "move", "l", "slow", "--to", "oldest"]);

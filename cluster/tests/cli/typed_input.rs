@@ -4,10 +4,7 @@ use std::fs;
 
 use jiff::Timestamp;
 
-use crate::{
-    cluster::{Cluster, text},
-    terminal::on_a_terminal,
-};
+use crate::cluster::{Cluster, text};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -33,52 +30,52 @@ fn with_table() -> Cluster {
 }
 
 #[test]
-fn a_number_without_a_unit_keeps_its_meaning_with_a_warning() {
+fn a_value_whose_unit_is_missing_or_ambiguous_is_refused() {
     let cluster = with_table();
-    for (line, warning) in [
-        ("log retention t --max-age 7", "--max-age: 7 has no unit, and is read as 7 seconds"),
-        ("log retention t --update --max-bytes 50", "is read as 50 bytes"),
-        ("--timeout 60 log list", "--timeout: 60 has no unit"),
-        ("read t --consistency bounded:500", "is read as 500 seconds"),
-        ("read t --from-timestamp 10", "seconds since 1970"),
-        ("log list --timeout 60 --output json", "{\"warnings\":[\"--timeout"),
+    for (line, why) in [
+        ("log retention t --max-age 7", "7 has no unit"),
+        ("log retention t --max-bytes 50", "50 has no unit"),
+        ("log retention t --max-bytes 50m", "write 50MiB"),
+        ("log retention t --max-age 6m", "minutes or months"),
+        ("log retention t --delete-idle 6m", "minutes or months"),
+        ("log table-limits t --default-ttl 6m", "minutes or months"),
+        ("cursor hold t c --max-age 6m", "minutes or months"),
+        ("topic create u --set retention.ms=6m", "minutes or months"),
+        ("--timeout 60 log list", "60 has no unit"),
+        ("read t --consistency bounded:500", "500 has no unit"),
+        ("read t --from-timestamp 10", "10 has no unit"),
     ] {
-        has(&stderr(&cluster, line, b"", 0), warning);
+        has(&stderr(&cluster, line, b"", 2), why);
     }
-    has(&cluster.ok(&words("log retention t")), "7.00 s, 50 B");
-    let with_units = stderr(&cluster, "log retention t --max-age 1y --max-bytes 1.5GB", b"", 0);
-    assert!(!with_units.contains("warning"), "{with_units}");
+    has(&cluster.ok(&words("log retention t")), "keeps everything");
+    cluster.ok(&words("log retention t --max-age 1y --max-bytes 1.5GB --timeout 1m"));
     has(&cluster.ok(&words("log retention t")), "365d 00h, 1.50 GiB");
 }
 
 #[test]
-fn a_terminal_is_asked_before_a_number_without_a_unit_deletes_data() {
-    let cluster = with_table();
-    for (options, answer, code, asks, retention) in [
-        ("7", "\n", 1, true, "keeps everything"),
-        ("7 --dry-run", "\n", 0, false, "keeps everything"),
-        ("8s", "\n", 0, false, "8.00 s"),
-        ("7", "y\n", 0, true, "7.00 s"),
-    ] {
-        let line = format!("log retention t --max-age {options}");
-        let (exit, shown) = on_a_terminal(&cluster, &words(&line), answer);
-        assert_eq!((exit, shown.contains("[y/N]")), (Some(code), asks), "{line}: {shown}");
-        has(&cluster.ok(&words("log retention t")), retention);
-    }
-}
-
-#[test]
-fn a_time_of_day_is_a_time_of_today() {
+fn a_time_that_may_skip_records_is_refused() {
     let cluster = with_table();
     cluster.ok(&words("put t k v"));
     // In this zone it is about noon, so the day doesn't change during the test.
     let zone = format!("AAA{}", Timestamp::now().as_second() / 3600 % 24 - 12);
-    for (time, offset) in [("09:33:52", 0), ("15:33:52", 1), ("yesterday", 0)] {
-        let mut command = cluster.command(&words("cursor move t c --to-timestamp"));
-        let output = command.arg(time).env("TZ", &zone).output().unwrap();
-        has(&text(&output.stdout), &format!("  offset   {offset}\n"));
-        has(&text(&output.stderr), "starting at ");
+    for (line, time, code, said) in [
+        ("read t --from", "09:33:52", 0, "starting at "),
+        ("read t --to", "15:33:52", 0, "stopping before "),
+        ("read t --from", "15:33:52", 2, "'yesterday 15:33:52'"),
+        ("tail t --from", "tomorrow", 2, "is in the future"),
+        ("topic read t --from", "tomorrow", 2, "is in the future"),
+        ("cursor move t c --to", "today 09:33:52", 0, "starting at "),
+        ("cursor move t c --to", "today 15:33:52", 2, "is in the future"),
+        ("cursor move t c --to", "09:33:52", 2, "today's or yesterday's"),
+        ("cursor move t c --to-timestamp", "09:33:52", 2, "today's or yesterday's"),
+        ("consume t --cursor d --from", "09:33:52", 2, "today's or yesterday's"),
+        ("topic rewind t c --to", "09:33:52", 2, "today's or yesterday's"),
+    ] {
+        let output = cluster.command(&words(line)).arg(time).env("TZ", &zone).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{line} {time}: {output:?}");
+        has(&text(&output.stderr), said);
     }
+    assert_eq!(cluster.json(&words("cursor show t c"))["offset"], 0);
 }
 
 #[test]

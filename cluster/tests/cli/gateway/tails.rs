@@ -155,21 +155,17 @@ fn reads_and_tails_start_at_a_time_and_can_skip_trimmed_records() {
             "a"
         );
     }
-    for (query, note) in [
-        ("since=yesterday+UTC", Some("since: it is read as")),
-        ("since=1795249800", Some("since: 1795249800 has no unit")),
-        ("wait=5", Some("wait: 5 has no unit")),
-        ("since=2020-01-01+09:00+UTC&wait=1.5+min&max_staleness=0", None),
-    ] {
-        let answer = gateway.get(&format!("/v1/logs/l/records?{query}"));
-        let start = answer.header("x-quorate-note").map(|got| &got[..note.map_or(0, str::len)]);
-        assert_eq!(start, note, "{query}");
-        assert_eq!(answer.with(200)[0]["value"], "a");
+    for query in ["since=yesterday+UTC", "since=2020-01-01+09:00+UTC&wait=1.5+min&max_staleness=0"]
+    {
+        assert_eq!(gateway.get(&format!("/v1/logs/l/records?{query}")).with(200)[0]["value"], "a");
     }
     for wrong in [
         "since=2020-01-01",
         "since=2020-01-01+09:00",
         "since=09:33:52",
+        "since=1795249800",
+        "since=tomorrow+12:00+UTC",
+        "wait=5",
         "since=1h&from=0",
         "on_trimmed=maybe",
     ] {

@@ -125,7 +125,7 @@ fn an_atomic_append_is_refused_as_a_whole_when_one_log_is_fenced() {
 }
 
 #[test]
-fn patch_changes_one_limit_and_put_names_those_that_it_removes() {
+fn put_and_patch_change_only_the_limits_that_they_name() {
     let (_cluster, gateway) = with_jobs();
     let set = |method, limits: Value| {
         send(&gateway, method, "/v1/logs/jobs", json!({"retention": limits})).with(200)
@@ -134,14 +134,28 @@ fn patch_changes_one_limit_and_put_names_those_that_it_removes() {
         "PUT",
         json!({"max_records": 3, "max_bytes": 999, "on_full": "refuse_appends", "trim_acknowledged": true}),
     );
-    let log = set("PATCH", json!({"max_records": 9, "max_bytes": null}));
+    for (method, max_records) in [("PUT", 9), ("PATCH", 10)] {
+        let log = set(method, json!({"max_records": max_records, "max_bytes": null}));
+        let expected = json!({
+            "max_age_ms": null, "max_bytes": null, "max_records": max_records,
+            "on_full": "refuse_appends", "delete_idle_ms": null, "trim_acknowledged": true,
+        });
+        assert_eq!(log["retention"], expected, "{method}");
+    }
     assert_eq!(
-        (&log["retention"]["max_records"], &log["removed_limits"]),
-        (&json!(9), &json!(["max_bytes"]))
+        set("PUT", json!({"on_full": "trim_oldest"}))["retention"]["on_full"],
+        "trim_oldest"
     );
-    assert_eq!(
-        set("PUT", json!({"max_records": 9}))["removed_limits"],
-        json!(["on_full", "trim_acknowledged"])
-    );
+    assert_eq!(set("PUT", Value::Null)["retention"], Value::Null);
+
+    for (change, expected) in [
+        (json!({"max_bytes": 5}), json!({"max_bytes": 5, "max_age_ms": null})),
+        (json!({"max_age_ms": 7}), json!({"max_bytes": 5, "max_age_ms": 7})),
+        (json!({"max_bytes": null}), json!({"max_bytes": null, "max_age_ms": 7})),
+    ] {
+        let path = "/v1/logs/jobs/cursors/held";
+        send(&gateway, "PUT", path, json!({"hold": change}));
+        assert_eq!(gateway.get(path).with(200)["hold"], expected);
+    }
     send(&gateway, "PATCH", "/v1/logs/typo", json!({})).with(404);
 }
