@@ -54,17 +54,19 @@ pub enum AccessCommand {
     quorate access add billing --allow 'append,read:orders/*' --allow read:prices\n  \
     quorate access add shop --allow 'append,read:payments/#'\n  \
     quorate access add shop --allow 'own:kafka:shop.*' --allow 'own:kafka-txn:shop.*'\n  \
+    quorate access add second-worker --allow read,own:jobs\n  \
     quorate access add monitoring --allow observe --allow 'view:*'\n  \
     quorate access add billing --login k8s:sub=system:serviceaccount:shop:billing\n  \
     quorate access add billing --only --allow read:prices\n  \
     quorate access add billing --bytes-per-s 10MiB --stored-bytes 50GiB\n\n\
     A rule is ACTIONS:LOGS. LOGS is a name, a prefix that ends with '/', ':', '.', '-' or '_' and \
     a '*' (orders/*), a topic with all its partitions (payments/#), or '*' alone.\n\
-    Actions on logs:     view read append fence trim create delete configure replicate\n\
+    Actions on logs:     view read append fence trim create delete configure replicate own\n\
     On Kafka's groups (kafka:GROUP) and transactional ids (kafka-txn:ID):  own\n\
     On the whole cluster, without LOGS:  observe operate access delegate admin\n\
-    view shows records, cursors and lag. read includes it, and also allows advancing cursors.\n\
-    own closes the groups or ids that it names to principals that lack it.\n\
+    view shows records, cursors and lag. read includes it, and also allows consuming.\n\
+    own on a log allows using cursors that belong to other principals. On a group or an id, it \
+    closes that name to principals that lack it.\n\
     Anything that no rule allows is refused. The principal authenticates with a certificate \
     (quorate cert client), a token (quorate access token) or a JWT (--login).")]
 pub struct AddPrincipalArgs {
@@ -125,9 +127,7 @@ pub struct TokenArgs {
     Once the command returns, no append by that principal takes effect. If some nodes can't \
     confirm the change, the command lists them and exits with 3; reads on those nodes may follow \
     the old rules for up to auth.max_rules_age_s.\n\n\
-    The command also revokes at each site that --other-site or the profile's other_sites names. It \
-    exits with 3 if one of them doesn't confirm that. It warns of a site that keeps its own principal \
-    of that name, and of linked sites for which it has no profile.")]
+    A link carries the revocation to its mirror within seconds, or as soon as it runs again.")]
 pub struct RevokeArgs {
     /// The principal's name
     pub name: String,
@@ -182,7 +182,7 @@ pub struct ExplainArgs {
     /// The action: view, read, append, fence, trim, create, delete, configure, replicate, own,
     /// observe, operate, access, delegate or admin
     pub action: String,
-    /// The log's name, for actions on logs. For own: kafka:GROUP or kafka-txn:ID
+    /// The log's name, for actions on logs. For own also kafka:GROUP or kafka-txn:ID
     pub log: Option<String>,
 }
 
@@ -226,7 +226,7 @@ fn parse_rule(text: &str) -> Result<AccessRule, String> {
         Some("") => return Err("a name or * has to follow the colon".to_owned()),
         Some(logs) => logs.to_owned(),
         None if text == "own" => {
-            return Err("of what? Use own:kafka:GROUP or own:kafka-txn:ID".to_owned());
+            return Err("of what? Use own:LOG, own:kafka:GROUP or own:kafka-txn:ID".to_owned());
         }
         None if everywhere() => "*".to_owned(),
         None => return Err(format!("on which logs? Use {text}:NAME, {text}:PREFIX/* or {text}:*")),

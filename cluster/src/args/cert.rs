@@ -181,8 +181,8 @@ pub struct CheckArgs {
     The principal keeps its rules, tokens and other certificates. This can't be undone; quorate \
     access show lists it until a week after its expiry. If some nodes can't confirm the change, \
     the command lists them and exits with 3. It needs the permission access, \
-    and refuses the certificate that it uses itself. It covers the other sites like quorate access \
-    revoke.\n\n\
+    and refuses the certificate that it uses itself. Links carry the revocation to their \
+    mirrors.\n\n\
     A node's certificate needs an administrator, and is refused while a member \
     still presents it.")]
 pub struct RevokeCertificateArgs {

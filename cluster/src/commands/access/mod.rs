@@ -1,7 +1,7 @@
 //! `quorate access`: who may do what.
 //!
 //! - `copy`: takes over the principals of another cluster.
-//! - `revoke`: takes access away, at every site.
+//! - `revoke`: takes access away.
 //! - `caller`: which principal this command is.
 //! - `logins`: adds, revokes and finds the logins of JWTs.
 //! - `text`: principals as people read them.
@@ -9,18 +9,17 @@
 mod caller;
 mod copy;
 mod logins;
-pub(super) mod revoke;
+mod revoke;
 mod text;
 
 use quorate_client::{
     AccessRule, AccessToken, ChangeAccessRequest, GetAccessResponse, Principal, TokenHash,
 };
 use quorate_kit::{
-    access::{Access, Change, Changed, Withdrawal, is_removed},
+    access::{Access, Change, Changed, is_removed},
     exit::{Exit, Failure},
     options::Global,
     output::{Output, units},
-    profile, shell,
 };
 use quorate_proto::groups::name_groups;
 use serde_json::json;
@@ -41,9 +40,9 @@ pub async fn run(
     match command {
         AccessCommand::List => list(&access, output).await?,
         AccessCommand::Show { name } => show(&access, name, output).await?,
-        AccessCommand::Add(args) => return add(&access, args, global, output).await,
+        AccessCommand::Add(args) => return add(&access, args, output).await,
         AccessCommand::Token(args) => return token(&access, args, output).await,
-        AccessCommand::Revoke(args) => return revoke::run(&access, args, global, output).await,
+        AccessCommand::Revoke(args) => return revoke::run(&access, args, output).await,
         AccessCommand::Copy(args) => return copy::run(&access, args, global, output).await,
         AccessCommand::Explain(args) => return explain(&access, args, output).await,
         AccessCommand::Whoami => caller::show(global, output).await?,
@@ -135,14 +134,8 @@ fn allow(rules: &mut Vec<AccessRule>, rule: &AccessRule) {
     actions.dedup();
 }
 
-async fn add(
-    access: &Access,
-    args: &AddPrincipalArgs,
-    global: &Global,
-    output: Output,
-) -> Result<Exit, Failure> {
+async fn add(access: &Access, args: &AddPrincipalArgs, output: Output) -> Result<Exit, Failure> {
     let before = std::cell::Cell::new(None);
-    let taken = std::cell::Cell::new(None);
     let edit = |old: Option<&Principal>, table: &GetAccessResponse| {
         let old = old.filter(|old| !is_removed(old));
         before.set(old.map(|old| text::rules(&old.rules)));
@@ -165,24 +158,13 @@ async fn add(
         if args.no_sponsor {
             new.sponsor = Some(String::new());
         }
-        taken.set(old.filter(|old| args.only && old.rules != new.rules).map(|old| {
-            let from = profile::word_for(global);
-            revoke::Taken {
-                withdrawal: Withdrawal::Rules { old: old.clone(), new: new.clone() },
-                command: format!(
-                    "quorate access copy --from {from} --principal {}",
-                    shell::word(&args.name)
-                ),
-            }
-        }));
         let limit = args.appends_per_s.or(args.bytes_per_s).or(args.stored_bytes);
-        // Others lose what `own` names.
+        // Others lose the Kafka groups that `own` names.
         let excludes = args.rules.iter().flat_map(|rule| &rule.actions).any(|it| it == "own");
         let may_restrict = excludes || (old.is_some() && (args.only || limit.is_some()));
         Ok(if may_restrict { Change::Set(new) } else { Change::Extend(new) })
     };
     let changed = access.change(&args.name, edit).await;
-    let elsewhere = revoke::at_other_sites(taken.take(), &changed, global, output).await;
     let changed =
         changed.map_err(|failure| logins::explain_refusal(failure, &args.name, &args.logins))?;
     match before.take() {
@@ -200,8 +182,7 @@ async fn add(
     let mut document = text::document(&changed.principal);
     // The cluster decides the sponsor, so the request doesn't show it.
     document.as_object_mut().expect("it has fields").remove("sponsor");
-    let document = revoke::with_other_sites(document, &elsewhere);
-    Ok(elsewhere.exit(finish_grant(&changed, document, what, output)?))
+    finish_grant(&changed, document, what, output)
 }
 
 async fn token(access: &Access, args: &TokenArgs, output: Output) -> Result<Exit, Failure> {

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_client::GetAccessResponse;
 use quorate_kit::{
-    access::{Access, RevokedCertificate, Withdrawal},
+    access::{Access, RevokedCertificate},
     exit::{Exit, Failure},
     options::Global,
     output::Output,
@@ -14,13 +14,7 @@ use quorate_tls::identity::Identity;
 use serde_json::json;
 
 use super::files;
-use crate::{
-    args::RevokeCertificateArgs,
-    commands::access::{
-        finish_credential,
-        revoke::{Taken, at_other_sites, with_other_sites},
-    },
-};
+use crate::{args::RevokeCertificateArgs, commands::access::finish_credential};
 
 /// What the revocation of a node's certificate doesn't cover.
 const NODE_REMARK: &str = "! clients still take its holder for a node until you replace the authority; \
@@ -61,14 +55,7 @@ pub async fn run(
         let remark = if is_node { Some(NODE_REMARK) } else { is_open.then_some(OPEN_REMARK) };
         Ok((RevokedCertificate::request(std::slice::from_ref(&certificate)), remark))
     };
-    let updated = Access::new(global)?.update(None, edit).await;
-    // A node's certificate admits it only to its own cluster.
-    let taken = (!is_node).then(|| Taken {
-        withdrawal: Withdrawal::Certificate(certificate.clone()),
-        command: format!("quorate {}", certificate.subcommand()),
-    });
-    let elsewhere = at_other_sites(taken, &updated, global, output).await;
-    let (done, remark) = updated?;
+    let (done, remark) = Access::new(global)?.update(None, edit).await?;
     if let Some(remark) = remark {
         output.note(remark);
     }
@@ -79,8 +66,7 @@ pub async fn run(
         "unconfirmed_nodes": done.unconfirmed_nodes,
     });
     let text = || format!("the certificate {id} of {principal} is revoked\n");
-    let document = with_other_sites(document, &elsewhere);
-    Ok(elsewhere.exit(finish_credential(&done.unconfirmed_nodes, &document, text, output)?))
+    finish_credential(&done.unconfirmed_nodes, &document, text, output)
 }
 
 fn in_file(file: &Path) -> Result<RevokedCertificate, Failure> {

@@ -68,6 +68,7 @@ pub(super) struct Origin {
 struct Record {
     time_ms: u64,
     origin: Option<Origin>,
+    carried_by_link: Option<String>,
     changes: Vec<Entry>,
 }
 
@@ -102,7 +103,9 @@ impl History {
     pub fn add(&mut self, offset: u64, record: &[u8]) {
         self.is_trimmed |= offset != self.next_offset;
         self.next_offset = offset + 1;
-        let Ok(Record { time_ms, origin, changes }) = serde_json::from_slice(record) else {
+        let Ok(Record { time_ms, origin, carried_by_link, changes }) =
+            serde_json::from_slice(record)
+        else {
             // A record that was lost to damage may have been a revocation, like a trimmed one.
             self.is_trimmed = true;
             return;
@@ -118,8 +121,11 @@ impl History {
             }
             let first = || Past { first_ms: time_ms, ..Past::default() };
             let past = self.principals.entry(entry.principal).or_insert_with(first);
-            if past.definition.as_ref() != Some(&entry.definition) {
-                past.definition = Some(entry.definition);
+            // What a link takes away is the other site's change, so the principal still follows that site.
+            let is_changed_here =
+                carried_by_link.is_none() && past.definition.as_ref() != Some(&entry.definition);
+            past.definition = Some(entry.definition);
+            if is_changed_here {
                 past.changed_at = offset;
                 past.is_as_copied = false;
             }

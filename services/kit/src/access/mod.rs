@@ -9,8 +9,6 @@
 //! | `sponsors` | which sponsors a copy carries, and in what order |
 //! | `certificates` | revokes certificates, and decides which revocations a copy carries |
 //! | `copy` | carries out a plan, and reports it |
-//! | `withdrawal` | decides what a revocation at one site changes at another; no I/O |
-//! | `sites` | repeats a revocation at the other sites, and reports where it doesn't hold |
 
 mod certificates;
 mod change;
@@ -20,9 +18,7 @@ mod logins;
 mod plan;
 #[cfg(test)]
 mod plan_tests;
-mod sites;
 mod sponsors;
-mod withdrawal;
 
 use quorate_client::{Principal, TokenHash};
 use quorate_proto::patterns;
@@ -34,8 +30,6 @@ pub use self::{
     history::Snapshot,
     logins::LoginText,
     plan::{Plan, Selection},
-    sites::Elsewhere,
-    withdrawal::Withdrawal,
 };
 use crate::output::units;
 

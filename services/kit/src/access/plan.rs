@@ -149,7 +149,7 @@ pub(super) fn by_name(snapshot: &Snapshot) -> BTreeMap<&String, &Principal> {
 }
 
 /// Each action that the principal's rules name, with its logs.
-pub(super) fn grants(principal: &Principal) -> BTreeSet<[&String; 2]> {
+fn grants(principal: &Principal) -> BTreeSet<[&String; 2]> {
     let rules = principal.rules.iter();
     rules.flat_map(|rule| rule.actions.iter().map(move |action| [action, &rule.logs])).collect()
 }
