@@ -80,6 +80,9 @@ fn details(cursor: &CursorInfo, now_ms: u64) -> String {
             text += &format!("  full     {FULL}\n");
         }
     }
+    if !cursor.owner.is_empty() {
+        text += &format!("  owner    {}\n", cursor.owner);
+    }
     for claim in &cursor.claims {
         let lease = match claim.lease_left_ms {
             0 => "its lease has expired".to_owned(),

@@ -10,7 +10,7 @@ use crate::{exit::Failure, options::Global, profile};
 #[derive(Clone, Debug, Default, Args)]
 pub struct OtherSites {
     /// The profile of a linked site; can be repeated. Gateways and commands that use logs go to the
-    /// site that writes them, and follow a switch. Revocations are made at every site
+    /// site that writes them, and follow a switch
     #[arg(long = "other-site", id = "other_site", global = true, env = "QUORATE_OTHER_SITE")]
     #[arg(value_name = "PROFILE", help_heading = "Global options", hide_short_help = true)]
     pub profiles: Vec<PathBuf>,
