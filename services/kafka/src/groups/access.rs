@@ -1,27 +1,18 @@
-//! The permissions to use and to see a group. They follow from the rules for its topics, which also guard its offsets.
+//! The permissions to use and to see a group. They follow the nodes' rules for cursors, which guard its offsets.
 //!
-//! A principal may use a group if it
-//! - may read the group's name, `kafka:GROUP`;
-//! - may read all topics of its members or, while it has none, all topics in which it has offsets;
-//! - has a member in it; or
-//! - owns it. The first member that commits makes its principal the owner.
+//! A group belongs to its *owner*: the principal that has first committed in it. Until then, it belongs to the principals
+//! of its members. Any other principal needs a rule that *shares* the group: one that names it, or `own` or `configure`
+//! on its topics. An empty group without an owner admits whoever may read the topics that it subscribes or commits to.
 //!
-//! Any other principal is a *stranger*. An empty group admits a stranger as a *guest* if it may read the topics to which
-//! it subscribes, so that an earlier use of the name locks nobody out. A guest is dismissed when the group's application
-//! comes back, unless it has committed, which makes it the owner.
-//!
-//! A principal with a rule that names the group *reserves* it by joining. A reserved group keeps its owner, and admits
-//! only that and principals with a rule for it. One that was reserved before 0.10.0 refuses only strangers.
-//!
-//! Two things override all of that. A principal that may only view changes no group. And while a rule with the action
-//! `own` names a group, only principals with such a rule may use it.
+//! Two things override that. A principal that may only view changes no group. And while a rule with the action `own`
+//! names a group, only principals with such a rule may use it.
 
 use std::{collections::BTreeSet, time::Duration};
 
 use kafka_protocol::ResponseError::GroupAuthorizationFailed;
 use quorate_client::KAFKA_CURSOR_PREFIX;
 
-use super::{Answer, group::Group, names};
+use super::{Answer, group::Group, names, owners::FoundOwner};
 use crate::security::{Action, Exclusive, Ownership, Rights};
 
 /// The sender of a request about a group.
@@ -44,7 +35,8 @@ pub enum Obstacle {
     OnlyViews,
     /// Only other principals have a rule to `own` the group.
     Foreign,
-    Reserved,
+    /// It belongs to another principal, and no rule shares it.
+    Taken,
 }
 
 /// The names under which a rule can refer to a group: its own, and that of its cursors.
@@ -59,7 +51,6 @@ impl User<'_> {
 
     /// `group` is `None` if it doesn't exist.
     pub fn obstacle(self, name: &str, group: Option<&Group>) -> Option<Obstacle> {
-        let needs_rule = group.is_some_and(|group| group.needs_rule && !self.owns(group));
         if self.administrator {
             None
         } else if !self.rights.may_store() {
@@ -67,7 +58,8 @@ impl User<'_> {
         } else if self.ownership(name) == Ownership::Foreign {
             Some(Obstacle::Foreign)
         } else {
-            (needs_rule && !self.has_rule(Action::Read, name)).then_some(Obstacle::Reserved)
+            let is_taken = |group: &&Group| self.is_anothers(group) && !self.shares(name, group);
+            group.filter(is_taken).map(|_| Obstacle::Taken)
         }
     }
 
@@ -76,11 +68,12 @@ impl User<'_> {
         self.obstacle(name, None).is_none()
     }
 
+    /// Whether it may use the whole group, including all of its offsets.
     pub fn may_use(self, name: &str, group: &Group) -> bool {
         self.obstacle(name, Some(group)).is_none() && !self.is_stranger(name, group)
     }
 
-    /// Whether it may use the group, or is a stranger that the group admits.
+    /// Whether it may join the group, or commit in it.
     pub fn may_enter(self, name: &str, group: &Group) -> bool {
         self.obstacle(name, Some(group)).is_none()
             && (self.is_open(group) || !self.is_stranger(name, group))
@@ -92,12 +85,47 @@ impl User<'_> {
             || group.topics_in_use().iter().any(|topic| self.rights.allow(Action::View, topic))
     }
 
-    /// Whether the group admits strangers at the moment.
+    /// Whether the group belongs to nobody.
     pub fn is_open(self, group: &Group) -> bool {
-        let is_unreserved = group.owner.is_none() || !group.is_reserved;
-        is_unreserved && group.is_empty()
+        group.owner.is_none() && group.is_empty()
     }
 
+    fn is_anothers(self, group: &Group) -> bool {
+        match &group.owner {
+            Some(owner) => owner != self.principal,
+            None => group.has_named_member() && !group.has_member_of(self.principal),
+        }
+    }
+
+    /// Whether a rule lets it use the group, whoever owns it. The nodes know a group only by the name of its cursors.
+    fn shares(self, name: &str, group: &Group) -> bool {
+        let cursor = names::cursor_name(name);
+        self.rights.allow_by_name(Action::Read, &cursor)
+            || self.rights.allow(Action::Own, &cursor)
+            || self.ownership(name) == Ownership::Own
+            || self.manages_all(&group.topics_in_use())
+    }
+
+    /// Whether it may use all cursors of these topics.
+    fn manages_all(self, topics: &BTreeSet<String>) -> bool {
+        let manages = |topic: &String| {
+            self.rights.allow(Action::Own, topic) || self.rights.allow(Action::Configure, topic)
+        };
+        self.administrator || !topics.is_empty() && topics.iter().all(manages)
+    }
+
+    /// Gives a group without an owner that of its cursors, and checks that the user may still enter it.
+    pub fn inherit(self, name: &str, group: &mut Group, found: Option<&FoundOwner>) -> Answer<()> {
+        let Some(found) = found.filter(|_| group.owner.is_none()) else { return Ok(()) };
+        group.owner = Some(found.principal.clone());
+        group.changed = true;
+        // A group that was restored doesn't list its topics yet.
+        let manages = self.manages_all(&[found.topic.clone()].into());
+        let is_allowed = manages || self.obstacle(name, Some(group)).is_none();
+        if is_allowed { Ok(()) } else { Err(GroupAuthorizationFailed) }
+    }
+
+    /// Whether nothing connects it with the group: neither a rule, nor a member, nor all of the topics.
     fn is_stranger(self, name: &str, group: &Group) -> bool {
         let is_unused = group.owner.is_none() && group.is_empty() && group.topics.is_empty();
         let belongs = self.administrator
@@ -105,8 +133,7 @@ impl User<'_> {
             || group.has_member_of(self.principal)
             || is_unused
             || self.has_rule(Action::Read, name)
-            || self.reads_all(&group.topics_in_use())
-            || (group.has_guests && self.reads_all(&group.topics_with_offsets()));
+            || self.reads_all(&group.topics_in_use());
         !belongs
     }
 
@@ -122,42 +149,27 @@ impl User<'_> {
     ) -> Result<T, E> {
         self.check_topics(name, group, topics)?;
         let ownership = self.ownership(name);
-        let claims = ownership == Ownership::Own && !group.is_claimed;
-        let reserves = !self.principal.is_empty()
-            && (claims || (!group.is_reserved && self.has_naming_rule(name)));
-        let is_at_home = self.owns(group) || self.reads_all(&group.topics_with_offsets());
-        if reserves {
+        let claims = ownership == Ownership::Own && !group.is_claimed && !self.principal.is_empty();
+        if claims {
             // The rules of the others aren't known here. Those that have one for the group join again.
             group.dismiss_principals(|principal| principal != self.principal, now);
-        } else if group.has_guests && is_at_home && !group.has_member_of(self.principal) {
-            group.dismiss_members(now);
         }
-        let is_first = group.is_empty();
-        let is_guest = is_first && !self.may_use(name, group);
         let joined = join(group)?;
-        if is_first && group.has_guests != is_guest {
-            group.has_guests = is_guest;
-            group.changed = true;
-        }
-        if ownership == Ownership::Shared && group.is_claimed {
-            group.is_claimed = false;
-            group.changed = true;
-        }
-        if reserves {
-            self.take(group, true);
-            group.needs_rule = true;
+        if claims || ownership == Ownership::Shared && group.is_claimed {
             group.is_claimed = claims;
-        } else if group.owner.is_none() && !is_guest && topics.is_none() {
-            // Members that are no consumers never commit.
-            self.take(group, false);
+            group.changed = true;
+        }
+        // Members that are no consumers never commit.
+        if claims || group.owner.is_none() && topics.is_none() {
+            self.take(group);
         }
         Ok(joined)
     }
 
-    /// Records an accepted commit. A tool that commits without being a member claims nothing.
+    /// Records an accepted commit. A tool that may use all cursors anyway only prepares the group for its application.
     pub fn note_commit(self, group: &mut Group, is_member: bool) {
-        if is_member && !group.is_reserved && (group.owner.is_none() || group.has_guests) {
-            self.take(group, false);
+        if group.owner.is_none() && (is_member || !self.manages_all(&group.topics_with_offsets())) {
+            self.take(group);
         }
         // Principals that take turns must not store the group with each commit.
         if !self.principal.is_empty() && (group.changed || group.committer.is_none()) {
@@ -181,11 +193,9 @@ impl User<'_> {
     }
 
     /// An anonymous owner would only lock out the application when permissions are enforced.
-    fn take(self, group: &mut Group, is_reserved: bool) {
+    fn take(self, group: &mut Group) {
         if !self.principal.is_empty() {
             group.owner = Some(self.principal.to_owned());
-            group.is_reserved = is_reserved;
-            group.has_guests = false;
             group.changed = true;
         }
     }
@@ -206,15 +216,6 @@ impl User<'_> {
         rule_names(name).iter().any(allows)
     }
 
-    /// Whether it has a rule to use the group, other than one for all logs.
-    fn has_naming_rule(self, name: &str) -> bool {
-        let allows = |log: &String| {
-            self.rights.allow_by_name(Action::Read, log)
-                || self.rights.allow_by_name(Action::Own, log)
-        };
-        rule_names(name).iter().any(allows)
-    }
-
     fn ownership(self, name: &str) -> Ownership {
         self.exclusive.ownership(self.rights, &rule_names(name))
     }
@@ -225,6 +226,12 @@ impl User<'_> {
 }
 
 impl Group {
+    /// Anonymous members are left from the time before permissions were enforced, and keep nobody out.
+    fn has_named_member(&self) -> bool {
+        let classic = self.members.values().map(|member| member.profile.principal.as_str());
+        classic.chain(self.consumers.any_principal()).any(|principal| !principal.is_empty())
+    }
+
     fn has_member_of(&self, principal: &str) -> bool {
         // An anonymous member has no principal, and neither has one that 0.8.0 has stored.
         !principal.is_empty()

@@ -28,6 +28,7 @@ use super::{
     group::Identity,
     names,
     observers::Observers,
+    owners::{self, FoundOwner},
     partitions,
     pending::{self, Indexes},
     refusals,
@@ -78,9 +79,24 @@ pub(super) struct Scope<'a> {
     used: Vec<Used<'a>>,
     /// Their offsets are past the end of the leader epoch that they name.
     diverged: Vec<Used<'a>>,
+    /// Of the cursors, if the group has no owner.
+    owner: Option<FoundOwner>,
 }
 
 impl Scope<'_> {
+    /// Must precede [`admit`].
+    pub async fn find_owner(
+        &mut self,
+        call: &Call,
+        coordinator: &Coordinator,
+        name: &str,
+        deadline: Instant,
+    ) -> Answer<()> {
+        let wanted: Vec<_> = self.used.iter().map(|used| (used.topic, used.index)).collect();
+        self.owner = owners::before_commit(call, coordinator, name, &wanted, deadline).await?;
+        Ok(())
+    }
+
     pub fn indexes(&self) -> Indexes {
         self.used.iter().map(|used| used.index).collect()
     }
@@ -142,13 +158,15 @@ async fn commit_all<'a>(
 ) -> Answer<BTreeMap<(&'a str, i32), Answer<()>>> {
     let deadline = partitions::deadline();
     let (coordinator, epoch) = tenure::for_commit(call, &request.group_id).await?;
-    let Found { wanted, found, scope } = look_up(call, request, deadline).await;
+    let Found { wanted, found, mut scope } = look_up(call, request, deadline).await;
+    scope.find_owner(call, &coordinator, &request.group_id, deadline).await?;
 
     let record = || admit(call, &coordinator, request, &scope, Kind::Plain);
     let _gate = enter(call, &coordinator, &request.group_id, record).await?;
     // The group lists a topic before it has a cursor there, so that its deletion finds the cursor.
     coordinator.stored().await?;
 
+    let owner = &owners::for_cursors(call, &coordinator, &request.group_id)?;
     let cursor = names::cursor_name(&request.group_id);
     let coordinator = &*coordinator;
     let cursor = &*cursor;
@@ -163,6 +181,7 @@ async fn commit_all<'a>(
             epoch,
             state: wanted.committed_metadata.clone().map(Bytes::from).unwrap_or_default(),
             incarnation: Some(partition.incarnation),
+            owner: owner.clone(),
         };
         let answer = move_cursor(call, coordinator, &partition.log, cursor, &commit).await;
         if answer == Err(Error::UnknownTopicOrPartition) {
@@ -248,7 +267,7 @@ pub(super) fn admit(
     scope: &Scope<'_>,
     kind: Kind,
 ) -> Answer<()> {
-    let Scope { topics, ids, used, diverged } = scope;
+    let Scope { topics, ids, used, diverged, owner } = scope;
     let who = Identity {
         member: &request.member_id,
         instance: request.group_instance_id.as_deref(),
@@ -256,6 +275,7 @@ pub(super) fn admit(
     };
     coordinator.with(|registry, time| {
         registry.change(&request.group_id, user(call), time, |group, capacity| {
+            user(call).inherit(&request.group_id, group, owner.as_ref())?;
             group.dismiss_if_forked(used, time.running);
             // As in Kafka, a producer need not name its member, and may commit before that has its assignment.
             let is_unnamed = who.generation < 0 && who.member.is_empty() && who.instance.is_none();

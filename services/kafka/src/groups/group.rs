@@ -117,17 +117,11 @@ pub fn reply<T>(request: &mut Option<oneshot::Sender<T>>, answer: T) {
 
 #[derive(Default)]
 pub struct Group {
-    /// A principal that may use the group, whatever its rules are.
+    /// Other principals need a rule that shares the group.
     pub owner: Option<String>,
-    /// It has an owner, and admits no strangers.
-    pub is_reserved: bool,
-    /// It is reserved, and admits only its owner and principals with a rule for it.
-    pub needs_rule: bool,
     /// A principal with a rule to `own` it has joined, and the members from before that are gone.
     pub is_claimed: bool,
     pub payers: Payers,
-    /// Its members came as strangers, and have not committed yet.
-    pub has_guests: bool,
     /// A principal that has committed recently, and so can delete the offsets when they expire.
     pub committer: Option<String>,
     /// When it last changed or committed, since the Unix epoch.
@@ -170,18 +164,18 @@ impl Group {
             stored.protocol.clear();
         }
         let classic = stored.members.first().map(|member| member.profile.principal.as_str());
+        let is_superseded = stored.is_owner_provisional
+            && stored.committer.is_some()
+            && stored.committer != stored.owner;
         let mut group = Self {
             payers: Payers::restore(&stored, classic.or(consumers.any_principal())),
-            needs_rule: stored.needs_rule,
             is_claimed: stored.is_claimed,
             phase: match (stored.members.is_empty(), stored.stable) {
                 (true, _) => Phase::Empty,
                 (false, true) => Phase::Stable,
                 (false, false) => Phase::Joining { since: now, not_before: now },
             },
-            is_reserved: stored.owner.is_some() && !stored.is_owner_provisional,
-            owner: stored.owner,
-            has_guests: stored.has_guests,
+            owner: stored.owner.filter(|_| !is_superseded),
             committer: stored.committer,
             consumers,
             uses_consumer_protocol: stored.uses_consumer_protocol,
@@ -216,12 +210,10 @@ impl Group {
         });
         let mut stored = StoredGroup {
             owner: self.owner.clone(),
-            is_owner_provisional: self.owner.is_some() && !self.is_reserved,
-            needs_rule: self.needs_rule,
+            is_owner_provisional: false,
             is_claimed: self.is_claimed,
             payer: self.payers.creator().to_owned(),
             other_payers: self.payers.store_others(),
-            has_guests: self.has_guests,
             committer: self.committer.clone(),
             uses_consumer_protocol: self.uses_consumer_protocol,
             used_ms: self.used_ms,

@@ -21,7 +21,7 @@ use super::{
     group::Group,
     holds,
     membership::{MAX_LABEL_BYTES, shortened},
-    partitions, refusals,
+    owners, partitions, refusals,
     tenure::{coordinator, should_retry_leave, user},
     unrecorded,
 };
@@ -203,6 +203,10 @@ async fn serve_at(
     name: &str,
     heartbeat: &mut Heartbeat,
 ) -> Result<(Beat, bool), Refusal> {
+    let mut owner = None;
+    if heartbeat.epoch == JOIN_EPOCH {
+        owner = owners::before_join(call, coordinator, name, heartbeat.names.as_ref()).await?;
+    }
     let mut lookup = None;
     if !matches!(heartbeat.epoch, LEAVE_EPOCH | STATIC_LEAVE_EPOCH) {
         lookup = check_topics(call, coordinator, name, heartbeat).await?;
@@ -210,6 +214,7 @@ async fn serve_at(
     }
     let answer = coordinator.with(|registry, time| {
         registry.change(name, user(call), time, |group, capacity| {
+            user(call).inherit(name, group, owner.as_ref())?;
             let now = time.running;
             let beat =
                 |group: &mut Group| group.consumer_heartbeat(heartbeat, lookup, capacity, now);

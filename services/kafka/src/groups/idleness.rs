@@ -62,7 +62,7 @@ impl Group {
 
     /// Whether only offsets are a reason to keep it, if it has any.
     pub fn is_dispensable(&self, time: Time, grace: Duration) -> bool {
-        !self.is_reserved && self.pending.is_empty() && self.is_idle_for(grace, time)
+        self.pending.is_empty() && self.is_idle_for(grace, time)
     }
 
     fn is_idle_for(&self, duration: Duration, time: Time) -> bool {

@@ -18,7 +18,7 @@ use super::{
     Answer, code,
     coordinator::Coordinator,
     group::{CONSUMER, Group, Identity, Joined, Synced},
-    holds,
+    holds, owners,
     rebalance::Join,
     refusals,
     registry::MAX_GROUP_BYTES,
@@ -127,9 +127,11 @@ async fn join(call: &Call, request: &JoinGroupRequest, fresh_id: String) -> Answ
     if let Some(topics) = &subscribed {
         unrecorded::check_can_commit(call, name, topics).await?;
     }
+    let owner = owners::before_join(call, &coordinator, name, subscribed.as_ref()).await?;
     let mut has_consumers = false;
     let answer = coordinator.with(|registry, time| {
         registry.change(name, user(call), time, |group, capacity| {
+            user(call).inherit(name, group, owner.as_ref())?;
             let join = |group: &mut Group| {
                 has_consumers = !group.consumers.is_empty();
                 group.join(join, capacity, time.running)

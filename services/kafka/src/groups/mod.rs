@@ -8,6 +8,7 @@
 //! | `group`, `rebalance` | one group: its classic members, and the way to its next generation. Pure |
 //! | `consumers` | its members of KIP-848, and their partitions. Pure |
 //! | `access` | the permissions to use and to see a group. Pure |
+//! | `owners` | keeping a group's owner and that of its cursors the same |
 //! | `registry` | the groups of one log: their memory, and which ones must be stored. Pure |
 //! | `charges` | which tenant pays for which part of that memory. Pure |
 //! | `refusals` | the reasons for which a group refuses a principal, or doesn't grow |
@@ -51,6 +52,7 @@ mod listing;
 mod membership;
 mod names;
 mod observers;
+mod owners;
 mod partitions;
 mod pending;
 mod rebalance;

@@ -25,12 +25,14 @@ pub fn why_not_admitted(call: &Call, coordinator: &Coordinator, name: &str) -> S
             "a rule with the action own makes the group exclusive to other principals; use another \
              group.id, or allow the principal to own {rule}"
         ),
-        Ok(Some(Obstacle::Reserved)) => format!(
-            "the group is reserved; use another group.id, or allow the principal to read {rule}"
+        Ok(Some(Obstacle::Taken)) => format!(
+            "the group belongs to another principal; use another group.id, or share it by allowing \
+             the principal to read {rule}"
         ),
         Ok(None) | Err(_) => format!(
-            "the principal may not read all topics that it or the group uses; use another \
-             group.id, or allow the principal to read those topics, or {rule}"
+            "the principal may not read all topics that it or the group uses, or the group's offsets \
+             belong to another principal; use another group.id, or allow the principal to read \
+             those topics and {rule}"
         ),
     }
 }

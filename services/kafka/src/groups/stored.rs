@@ -43,11 +43,10 @@ pub struct StoredGroup {
     pub epochs: BTreeMap<String, TopicEpochs>,
     #[prost(bool, tag = "11")]
     pub uses_consumer_protocol: bool,
-    /// The group is not reserved for its owner. No group of 0.8.0 has this.
+    /// Releases up to 0.10.0 let other principals use such a group, so its owner counts only if none has committed since.
+    /// They also used the tags 13 and 24.
     #[prost(bool, tag = "12")]
     pub is_owner_provisional: bool,
-    #[prost(bool, tag = "13")]
-    pub has_guests: bool,
     #[prost(string, optional, tag = "14")]
     pub committer: Option<String>,
     /// The member that has last sent offsets, by transactional id.
@@ -61,8 +60,6 @@ pub struct StoredGroup {
     pub payer: String,
     #[prost(message, repeated, tag = "23")]
     pub other_payers: Vec<StoredPayer>,
-    #[prost(bool, tag = "24")]
-    pub needs_rule: bool,
     #[prost(bool, tag = "25")]
     pub is_claimed: bool,
 }

@@ -20,7 +20,7 @@ use super::{
     commit::{self, Found, Kind},
     coordinator::Coordinator,
     journal::EPOCH_STRIDE,
-    names, partitions,
+    names, owners, partitions,
     pending::{self, Listed},
     tenure::{self, user},
 };
@@ -89,7 +89,8 @@ async fn add_offsets<'a>(
     let name = request.group_id.as_str();
     transactions::check_id(call, id)?;
     let (coordinator, epoch) = tenure::for_commit(call, name).await?;
-    let Found { wanted, found, scope } = commit::look_up(call, plain, partitions::deadline()).await;
+    let deadline = partitions::deadline();
+    let Found { wanted, found, mut scope } = commit::look_up(call, plain, deadline).await;
     let mut offsets = BTreeMap::new();
     let mut answers = BTreeMap::new();
     for ((key, wanted), found) in wanted.into_iter().zip(found) {
@@ -99,6 +100,7 @@ async fn add_offsets<'a>(
                 offset: wanted.committed_offset.cast_unsigned(),
                 metadata: wanted.committed_metadata.clone().map(Bytes::from).unwrap_or_default(),
                 epoch,
+                owner: None,
             };
             offsets.insert(partition.log.to_string(), offset);
         }
@@ -107,6 +109,7 @@ async fn add_offsets<'a>(
     if offsets.is_empty() {
         return Ok(answers);
     }
+    scope.find_owner(call, &coordinator, name, deadline).await?;
     let is_pruning_due = coordinator.with(|registry, _| {
         let listed = registry.find(name, user(call))?.map(|group| &group.transactions);
         Ok(listed.is_some_and(|all| {
@@ -118,6 +121,8 @@ async fn add_offsets<'a>(
     }
 
     admit(call, &coordinator, id, plain, &scope).await?;
+    let owner = owners::for_cursors(call, &coordinator, name)?;
+    offsets.values_mut().for_each(|offset| offset.owner.clone_from(&owner));
     let producer = Producer::new(request.producer_id.0, request.producer_epoch);
     transactions::add_offsets(call, id, producer, (name, &request.member_id), &offsets).await?;
     admit(call, &coordinator, id, plain, &scope).await?;

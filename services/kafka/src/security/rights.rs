@@ -16,6 +16,7 @@ pub(crate) enum Action {
     View,
     Read,
     Append,
+    Configure,
     Own,
 }
 
@@ -25,6 +26,7 @@ impl Action {
             Self::View => given == "read" || given == "view",
             Self::Read => given == "read",
             Self::Append => given == "append",
+            Self::Configure => given == "configure",
             Self::Own => given == "own",
         };
         rule.actions.iter().any(allows)

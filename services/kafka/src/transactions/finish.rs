@@ -230,6 +230,7 @@ async fn commit_offset(
         epoch: offset.epoch,
         state: offset.metadata.clone(),
         incarnation: Some(offset.incarnation),
+        owner: offset.owner.clone(),
     };
     let cursor = groups::cursor_name(group);
     let mut replaces_epoch = None;

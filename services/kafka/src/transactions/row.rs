@@ -181,6 +181,9 @@ pub(crate) struct Offset {
     /// From the group's coordinator. It orders this commit among all others of the group.
     #[prost(uint64, tag = "4")]
     pub epoch: u64,
+    /// The group's owner, as the commit of the cursor states it.
+    #[prost(string, optional, tag = "5")]
+    pub owner: Option<String>,
 }
 
 /// What remains to be deleted after a transaction or an epoch.

@@ -8,7 +8,10 @@ use quorate_client::{AccessRule, CallerRules};
 
 use super::{UNLIMITED, join, root};
 use crate::{
-    groups::{Answer, access::User, group::Group, rebalance::Join, stored::StoredGroup},
+    groups::{
+        Answer, access::User, group::Group, owners::FoundOwner, rebalance::Join,
+        stored::StoredGroup,
+    },
     security::{Exclusive, Rights},
 };
 
@@ -89,88 +92,71 @@ fn members(group: &Group) -> Vec<&str> {
     group.members.keys().map(String::as_str).collect()
 }
 
+fn reader() -> Principal {
+    principal("reader", &["read:*"])
+}
+
+fn mover() -> Principal {
+    principal("mover", &["read:*", "configure:*"])
+}
+
+#[test]
+fn a_group_is_closed_to_other_readers_of_its_topics() {
+    let mut joined = Group::default();
+    app().joins(&mut joined, Some("orders")).unwrap();
+    let mut used = Group::default();
+    app().consumes(&mut used, "orders");
+    let mut without_members = Group::default();
+    app().commits(&mut without_members, "orders");
+    for mut group in [joined, used, without_members] {
+        assert_eq!(reader().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
+        assert_eq!(stranger().joins(&mut group, Some("x")), Err(GroupAuthorizationFailed));
+        assert!(!reader().user().may_use(NAME, &group) && reader().user().may_view(NAME, &group));
+        assert!(!stranger().user().may_view(NAME, &group));
+        assert_eq!(app().joins(&mut group, Some("orders")), Ok(()));
+    }
+}
+
+#[test]
+fn a_rule_shares_a_group_and_leaves_it_its_owner() {
+    for rule in ["read:kafka:billing", "read:kafka:*", "own:orders/#", "configure:orders", "own:*"]
+    {
+        let mut group = Group::default();
+        app().consumes(&mut group, "orders");
+        app().joins(&mut group, Some("orders")).unwrap();
+        let second = principal("second", &["read:orders/#", rule]);
+        second.joins(&mut group, Some("orders")).expect(rule);
+        second.commits(&mut group, "orders");
+        assert_eq!(members(&group), ["app", "second"]);
+        assert_eq!(group.owner.as_deref(), Some("app"));
+    }
+}
+
 #[test]
 fn a_tool_that_copies_offsets_claims_nothing() {
     let mut group = Group::default();
-    let mover = principal("mover", &["read:*"]);
-    mover.commits(&mut group, "orders");
-    mover.commits(&mut group, "retired");
+    mover().commits(&mut group, "orders");
+    mover().commits(&mut group, "retired");
     assert_eq!((&group.owner, group.committer.as_deref()), (&None, Some("mover")));
+    assert!(!app().user().may_use(NAME, &group), "it could delete the offsets of the other topic");
     assert_eq!(app().joins(&mut group, Some("orders")), Ok(()));
 }
 
 #[test]
-fn an_earlier_use_of_the_name_neither_locks_out_nor_disturbs_the_application() {
-    let mut group = Group::default();
-    assert_eq!(stranger().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
-    stranger().consumes(&mut group, "x");
-    app().joins(&mut group, Some("orders")).unwrap();
-    app().commits(&mut group, "orders");
-    assert_eq!(stranger().joins(&mut group, Some("x")), Err(GroupAuthorizationFailed));
-    assert!(!stranger().user().may_view(NAME, &group));
-    principal("successor", &["read:orders"]).joins(&mut group, Some("orders")).unwrap();
-    assert_eq!(members(&group), ["app", "successor"]);
-}
-
-#[test]
-fn a_guest_has_to_leave_when_the_application_comes_back() {
-    let mut migrated = Group::default();
-    principal("mover", &["read:*"]).commits(&mut migrated, "orders");
-    let mut used = Group::default();
-    app().consumes(&mut used, "orders");
-    for mut group in [migrated, used] {
-        assert!(!stranger().user().may_use(NAME, &group), "it could delete the group");
-        stranger().joins(&mut group, None).unwrap();
-        app().joins(&mut group, Some("orders")).unwrap();
-        assert_eq!(members(&group), ["app"]);
-        assert_eq!(stranger().joins(&mut group, None), Err(GroupAuthorizationFailed));
+fn a_group_that_has_only_its_offsets_belongs_to_their_owner() {
+    let found = FoundOwner { principal: "app".to_owned(), topic: "orders".to_owned() };
+    for (who, is_admitted) in [(reader(), false), (app(), true), (mover(), true)] {
+        let mut group = Group::default();
+        assert_eq!(who.user().inherit(NAME, &mut group, Some(&found)).is_ok(), is_admitted);
+        assert_eq!(group.owner.as_deref(), Some("app"));
     }
 }
 
 #[test]
-fn a_principal_that_reads_only_some_of_the_topics_cannot_use_the_group() {
+fn anonymous_members_keep_nobody_out() {
     let mut group = Group::default();
-    let mover = principal("mover", &["read:*"]);
-    mover.commits(&mut group, "orders");
-    assert!(app().user().may_use(NAME, &group));
-    mover.commits(&mut group, "payments");
-    assert!(!app().user().may_use(NAME, &group), "it could delete the offsets of the other topic");
-}
-
-#[test]
-fn a_rule_for_the_name_takes_the_group_and_reserves_it() {
-    let mut group = Group::default();
-    stranger().joins(&mut group, Some("x")).unwrap();
-    stranger().commits(&mut group, "x");
-    assert_eq!(app().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
-    for worker in ["one", "two"] {
-        principal(worker, &["read:kafka:billing"]).joins(&mut group, None).unwrap();
-    }
-    assert_eq!(members(&group), ["one", "two"]);
-    group.dismiss_members(NOW);
-    let mut group = Group::restore(group.store(), NOW);
-    assert_eq!(app().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
-}
-
-#[test]
-fn a_reserved_group_admits_no_other_reader_unless_an_earlier_release_has_reserved_it() {
-    let billing = principal("billing", &["read:orders", "read:kafka:billing"]);
-    let mut group = Group::default();
-    app().joins(&mut group, Some("orders")).unwrap();
-    billing.joins(&mut group, Some("orders")).unwrap();
-    assert_eq!(members(&group), ["billing"]);
-    billing.consumes(&mut group, "orders");
-    assert_eq!(app().joins(&mut group, Some("orders")), Err(GroupAuthorizationFailed));
-    assert!(!app().user().may_use(NAME, &group) && app().user().may_view(NAME, &group));
-    assert!(principal("mover", &["read:*"]).user().may_use(NAME, &group));
-    assert!(principal("billing", &["read:orders"]).user().may_use(NAME, &group));
-
-    let mut old = Group::restore(StoredGroup { needs_rule: false, ..group.store() }, NOW);
-    app().joins(&mut old, Some("orders")).unwrap();
-    billing.joins(&mut old, Some("orders")).unwrap();
-    assert_eq!(members(&old), ["app", "billing"]);
-    billing.consumes(&mut old, "orders");
-    assert_eq!(app().joins(&mut old, Some("orders")), Ok(()));
+    principal("", &["read:*"]).joins(&mut group, Some("orders")).unwrap();
+    assert_eq!(app().joins(&mut group, Some("orders")), Ok(()));
 }
 
 #[test]
@@ -204,16 +190,18 @@ fn a_principal_that_only_views_enters_no_group() {
 }
 
 #[test]
-fn an_owner_from_an_earlier_release_keeps_its_access_and_its_protection() {
-    let stored = StoredGroup {
-        owner: Some("old".to_owned()),
-        topics: [("orders".to_owned(), 1)].into(),
-        ..StoredGroup::default()
-    };
-    let mut group = Group::restore(stored, NOW);
-    assert_eq!(stranger().joins(&mut group, Some("x")), Err(GroupAuthorizationFailed));
-    app().consumes(&mut group, "orders");
-    assert_eq!(principal("old", &["read:x"]).joins(&mut group, Some("orders")), Ok(()));
+fn an_owner_from_an_earlier_release_stays_unless_another_principal_has_taken_over() {
+    for (is_owner_provisional, committer, expected) in
+        [(true, "old", Some("old")), (true, "successor", None), (false, "successor", Some("old"))]
+    {
+        let stored = StoredGroup {
+            owner: Some("old".to_owned()),
+            is_owner_provisional,
+            committer: Some(committer.to_owned()),
+            ..StoredGroup::default()
+        };
+        assert_eq!(Group::restore(stored, NOW).owner.as_deref(), expected);
+    }
 }
 
 #[test]
