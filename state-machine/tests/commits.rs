@@ -23,7 +23,14 @@ const CURSOR: &str = "kafka:g";
 
 fn commit(offset: u64, epoch: u64) -> CommitCursor {
     let state = Bytes::from(format!("at {offset}"));
-    CommitCursor { id: id(CURSOR), offset: Offset(offset), epoch, state, decided: None }
+    CommitCursor {
+        id: id(CURSOR),
+        offset: Offset(offset),
+        epoch,
+        state,
+        decided: None,
+        owner: GroupOwner::Unknown,
+    }
 }
 
 /// With a log of four records.

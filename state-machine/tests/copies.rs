@@ -63,7 +63,7 @@ impl Group {
         this
     }
 
-    fn raise(&mut self, level: FormatLevel) {
+    pub(super) fn raise(&mut self, level: FormatLevel) {
         let version = level.version().expect("a released level").to_owned();
         self.ok(RaiseLevel { level, version });
     }
@@ -271,6 +271,7 @@ pub(super) fn queue() -> LogCopy {
         missed_records: 0,
         dead_letters: None,
         committed: None,
+        owner: None,
     });
     LogCopy { cursors: vec![(id("queue").name, cursor.unwrap())], ..step() }
 }

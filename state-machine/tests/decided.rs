@@ -60,7 +60,14 @@ fn publish(group: &mut Group, principal: &str, cursor: &str) -> Result<Accepted,
 }
 
 fn offset(epoch: u64, decided: Option<Decided>) -> CommitCursor {
-    CommitCursor { id: id("kafka:g"), offset: Offset(0), epoch, state: Bytes::new(), decided }
+    CommitCursor {
+        id: id("kafka:g"),
+        offset: Offset(0),
+        epoch,
+        state: Bytes::new(),
+        decided,
+        owner: GroupOwner::Unknown,
+    }
 }
 
 #[test]

@@ -62,6 +62,7 @@ impl Scene {
             missed_records: 0,
             dead_letters: None,
             committed: None,
+            owner: None,
         });
         let name = scene.id.log.clone();
         let cursors = vec![(scene.id.name.clone(), cursor.unwrap())];

@@ -20,6 +20,7 @@ mod lost;
 mod mirror_contact;
 mod mirrored_topics;
 mod mirrors;
+mod owners;
 mod packed;
 mod producers;
 mod properties;

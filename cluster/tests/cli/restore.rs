@@ -107,7 +107,7 @@ fn everything_returns_in_a_cluster_with_other_groups() {
         work_on_three(&client, "{t}jobs", "shared").await;
         let attributes = Attributes::from([("team".to_owned(), "billing".to_owned())]);
         client.set_attributes("trimmed", &attributes, None, None).await.unwrap();
-        let commit = Commit { offset: 9, epoch: 50, state: "note".into(), incarnation: None };
+        let commit = Commit { offset: 9, epoch: 50, state: "note".into(), ..Commit::default() };
         client.commit_cursor("trimmed", "kafka:g", &commit).await.unwrap();
     });
     let restore = archive(&old);

@@ -79,6 +79,11 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("ListLinks", copy::ListLinksRequest::default()),
         row("ListForks", copy::ListForksRequest { link: link(), ..Default::default() }),
         row("Prove", copy::ProveRequest { link: link(), ..Default::default() }),
+        row("ListRevocations", copy::ListRevocationsRequest { link: link(), ..Default::default() }),
+        row(
+            "CarryRevocations",
+            copy::CarryRevocationsRequest { link: link(), ..Default::default() },
+        ),
         row("ReportArchive", copy::ReportArchiveRequest::default()),
         row("HoldNewLogs", copy::HoldNewLogsRequest::default()),
         row("Inspect", copy::InspectRequest::default()),

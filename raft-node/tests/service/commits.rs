@@ -27,6 +27,7 @@ async fn a_reader_commits_and_deletes_and_an_operator_moves() {
             commit: Some(CursorCommit { offset, epoch }),
             state: vec![1; state].into(),
             decided: None,
+            owner: None,
         };
         logs().commit_cursor(by("guest", request)).await.err().map(|why| detail(&why).kind())
     };

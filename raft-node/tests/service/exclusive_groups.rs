@@ -26,15 +26,12 @@ async fn only_its_owners_change_the_offsets_of_an_exclusive_group() {
     let mut logs = cluster.logs(leader);
     let set = async |principals| change(&cluster, leader, "root", principals, &[]).await;
     let read = ("read", "prices");
-    let gate = principal("gate", &[read, ("delegate", "*")]);
-    set(vec![principal("any", &[read, ("own", "*")]), gate]).await.expect("own on all");
+    let gate = principal("gate", &[read, ("delegate", "*"), ("configure", "prices")]);
+    set(vec![principal("any", &[read, ("own", "*"), ("own", "prices")]), gate])
+        .await
+        .expect("own on all");
     logs.commit_cursor(by("guest", commit("kafka:shop.a"))).await.expect("none is exclusive");
 
-    for name in ["prices", "kafka:", "kafka:a/#", "kafka.*", "kafka-txn:"] {
-        let wrong = vec![principal("shop", &[("own", name)])];
-        let why = refused(set(wrong).await, ErrorKind::Invalid);
-        assert!(why.message.contains("own:kafka:GROUP"), "{why:?}");
-    }
     let shop = principal("shop", &[read, ("own", "kafka:shop.*"), ("own", "kafka-txn:pay")]);
     set(vec![shop.clone()]).await.expect("own on a prefix");
     for caller in ["shop", "any", "root", "gate"] {

@@ -116,15 +116,10 @@ fn only_a_principal_with_all_partitions_may_select_or_grant_a_topic() {
 }
 
 #[test]
-fn other_groups_get_a_row_with_the_sponsor_and_without_the_action_own() {
-    use Action::{Own, Read};
+fn other_groups_get_a_row_with_the_sponsor_and_the_action_own() {
     let sponsor = PrincipalName::new("team").ok();
-    let original =
-        Principal { sponsor, ..principal(&[(&[Own], "kafka:a"), (&[Read, Own], "kafka:b")]) };
-    let plain = principal(&[(&[Read], "kafka:b")]);
-    assert!(original.needs_service() && !plain.needs_service());
-    let expected = Principal { sponsor: original.sponsor.clone(), ..plain };
-    assert_eq!(original.copy_for_other_groups(), expected);
+    let original = Principal { sponsor, ..principal(&[(&[Action::Read, Action::Own], "jobs")]) };
+    assert_eq!(original.clone().copy_for_other_groups(), original);
 }
 
 #[test]

@@ -197,8 +197,15 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
         Action::Read => {
             let name = CursorName::new("kafka:g").expect("a valid name");
             let id = CursorId { log, incarnation, name };
-            CommitCursor { id, offset: Offset(0), epoch: 0, state: Bytes::new(), decided: None }
-                .into()
+            CommitCursor {
+                id,
+                offset: Offset(0),
+                epoch: 0,
+                state: Bytes::new(),
+                decided: None,
+                owner: Default::default(),
+            }
+            .into()
         }
         other => unreachable!("no command needs {other} on a log"),
     }
