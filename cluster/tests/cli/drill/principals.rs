@@ -67,7 +67,7 @@ fn a_switch_is_refused_until_an_application_may_write_at_the_mirror() {
     append(&eu, "orders", "1\n");
     run(&eu, "access add shop --allow read,append:orders");
     let old = Token::issue(&eu, "shop");
-    let _runner = us.mirror("dr", &eu, "orders");
+    let mut runner = us.mirror("dr", &eu, "orders");
     let switch = ["mirror", "switch", "dr", "--from", &eu.profile];
     assert!(us.fails(&switch, 1).contains("no application may append"));
     append(&eu, "orders", "2\n");
@@ -76,6 +76,7 @@ fn a_switch_is_refused_until_an_application_may_write_at_the_mirror() {
     paste_fix(&eu, finding(&answer(&us, &drill, 4), "principals", "shop may"));
     answer(&us, &drill, 0);
 
+    runner.stop();
     let new = Token::issue(&eu, "shop");
     eu.ok(&["access", "revoke", "shop", "--token", &old.id]);
     run(&eu, "access add runner --allow replicate:orders\naccess token runner --valid 1d");

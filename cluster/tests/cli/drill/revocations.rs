@@ -1,75 +1,96 @@
-//! A revocation reaches the other site, or its command says that it has not.
+//! Links carry revocations, with no other permission than a runner's.
 
-use serde_json::Value;
+use std::fs;
 
-use super::{Token, answer, append, run, secured};
-use crate::cluster::text;
+use quorate_local::Process;
+
+use super::{Token, append, run, secured};
+use crate::{
+    access::with_token,
+    cluster::text,
+    sites::{Runner, Site},
+};
 
 const CERTIFICATE: &str = "3fa2c1d0e4b5a697-4102444800";
 
-#[test]
-fn a_revocation_is_made_at_the_other_site_and_grants_nothing_there() {
-    let [eu, mut us] = ['a', 'b'].map(secured);
-    run(&eu, "access add shop --allow read:*\naccess add boss --allow admin");
-    let [first, second] = ["shop"; 2].map(|name| Token::issue(&eu, name));
-    us.ok(&["access", "copy", "--from", &eu.profile]);
-    run(&us, "access add boss --allow admin");
-    run(&eu, "access add shop --allow append:*");
-    let later = Token::issue(&eu, "shop");
-    let profile = us.profile.clone();
-    let at_both = |line: &str, code| -> Value {
-        let words: Vec<&str> = line.split(' ').chain(["--other-site", &profile]).collect();
-        answer(&eu, &words, code)["other_sites"][0].take()
-    };
+/// The profile of a principal that may only replicate `orders`.
+fn runners_profile(site: &Site) -> String {
+    run(site, "access add mirror --allow replicate:orders");
+    let token = Token::issue(site, "mirror");
+    let profile = site.path("runner.toml");
+    let settings = format!("endpoints = [{:?}]\nca = \"certs/ca.pem\"", site.address(1));
+    fs::write(&profile, format!("{settings}\ntoken_file = {:?}\n", token.id)).expect("a file");
+    profile.display().to_string()
+}
 
-    assert_eq!(
-        at_both(&format!("access revoke shop --token {}", first.id), 0)["result"],
-        "revoked"
-    );
-    assert_eq!([&first, &second, &later].map(|token| token.works_at(&us)), [false, true, false]);
-    at_both(&format!("cert revoke --principal shop --id {CERTIFICATE}"), 0);
-    let shop = us.json(&["access", "show", "shop"]);
-    assert_eq!(shop["revoked_certificates"][0], CERTIFICATE);
-    assert_eq!(shop["rules"][0]["actions"].to_string(), r#"["read"]"#);
+fn start_runner(link: &str, mirror: &Site, source: &Site) -> Runner {
+    let [here, other] = [mirror, source].map(runners_profile);
+    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+    command.args(["--profile", &here, "--no-env", "mirror", "run", link, "--from", &other]);
+    let mut runner = Runner(Process::new(mirror.path("runner.log")));
+    runner.0.start(command).expect("quorate starts");
+    runner
+}
 
-    assert_eq!(at_both("access add shop --only --allow view:*", 0)["result"], "kept");
-    let kept = at_both("access revoke boss", 0);
-    assert_eq!(kept["result"], "kept");
-    us.ok(&["access", "show", "boss"]);
-    eu.paste_ok(kept["fix"].as_str().expect("a command"));
-    us.fails(&["access", "show", "boss"], 1);
-    at_both("access revoke shop", 0);
-    assert!(!second.works_at(&us));
+fn link(name: &str, mirror: &Site, source: &Site) -> Runner {
+    mirror.ok(&["mirror", "create", name, "--from", &source.profile, "--logs", "orders"]);
+    start_runner(name, mirror, source)
+}
 
-    run(&eu, "access add till --allow read:*");
-    us.cluster.kill_node(1);
-    let missed = at_both("access revoke till --timeout 3s", 3);
-    assert_eq!(missed["result"], "unconfirmed");
-    assert!(missed["fix"].as_str().expect("a command").contains(&profile), "{missed}");
-    eu.fails(&["access", "show", "till"], 1);
+fn has(site: &Site, principal: &str) -> bool {
+    site.quorate(&["access", "show", principal]).status.success()
 }
 
 #[test]
-fn a_revocation_names_the_linked_site_that_it_has_no_profile_for() {
+fn a_link_carries_what_it_has_missed_and_follows_a_switch() {
     let [eu, us] = ['a', 'b'].map(secured);
     append(&eu, "orders", "1\n");
-    for name in ["early", "alone", "both"] {
-        eu.ok(&["access", "add", name, "--allow", "read:orders"]);
+    for name in ["shop", "till", "first", "second"] {
+        eu.ok(&["access", "add", name, "--allow", "read,append:orders"]);
     }
-    assert_eq!(answer(&eu, &["access", "revoke", "early"], 0)["other_sites"].to_string(), "[]");
-    us.ok(&["mirror", "create", "dr", "--from", &eu.profile, "--logs", "orders"]);
+    let [leaked, kept] = ["shop"; 2].map(|name| Token::issue(&eu, name));
+    us.ok(&["access", "copy", "--from", &eu.profile]);
+    let consume = ["consume", "orders", "--cursor", "work", "--drain"];
+    assert!(with_token(&eu, &kept.file, &consume).status.success());
+    run(&eu, &format!("access revoke shop --token {}", leaked.id));
+    // A site that has only ever been the mirror revokes for itself.
+    run(&us, "access revoke till");
+    let runner = link("dr", &us, &eu);
+    us.wait("the earlier revocation", |us| !leaked.works_at(us));
+    assert!(kept.works_at(&us));
 
-    let alone = eu.quorate(&["access", "revoke", "alone"]);
-    assert!(alone.status.success(), "{alone:?}");
-    let warning = text(&alone.stderr);
-    assert!(warning.contains("the link dr, and did not ask it"), "{warning}");
-    assert!(warning.contains("Unless you have revoked it there already"), "{warning}");
-    assert!(
-        warning.contains("quorate access revoke --profile PROFILE --no-env alone"),
-        "{warning}"
-    );
+    runner.cut();
+    run(&eu, "access add shop --only --allow read:orders --allow append:other");
+    run(&eu, &format!("cert revoke --principal shop --id {CERTIFICATE}"));
+    runner.heal();
+    us.wait("the missed revocations", |us| {
+        let shop = us.json(&["access", "show", "shop"]);
+        let rules = r#"[{"actions":["read"],"logs":"orders"}]"#;
+        shop["revoked_certificates"][0] == CERTIFICATE && shop["rules"].to_string() == rules
+    });
+    assert!(has(&eu, "till"));
+    assert!(us.ok(&["read", "_quorate/audit"]).contains(r#""carried_by_link":"dr""#));
+    // The principal still follows the source.
+    us.ok(&["access", "copy", "--from", &eu.profile, "--principal", "shop"]);
 
-    let both = answer(&eu, &["access", "revoke", "both", "--other-site", &us.profile], 0);
-    assert_eq!(both["other_sites"].as_array().map(Vec::len), Some(1), "{both}");
-    assert_eq!(both["other_sites"][0]["result"], "not_needed");
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile, "--force"]);
+    let other = Token::issue(&us, "first");
+    let refused = with_token(&us, &other.file, &consume);
+    assert!(text(&refused.stderr).contains("belongs to \"shop\""), "{refused:?}");
+    run(&us, "access revoke first");
+    run(&eu, "access revoke second");
+    eu.wait("both directions", |_| !has(&eu, "first") && !has(&us, "second"));
+}
+
+#[test]
+fn a_chain_carries_a_revocation_past_a_site_without_the_principal() {
+    let [eu, us, asia] = ['a', 'b', 'c'].map(secured);
+    append(&eu, "orders", "1\n");
+    run(&eu, "access add shop --allow read:orders");
+    asia.ok(&["access", "copy", "--from", &eu.profile]);
+    let _first = link("dr", &us, &eu);
+    us.wait("the copy", |us| us.ok(&["log", "list"]).contains("orders"));
+    let _second = link("far", &asia, &us);
+    run(&eu, "access revoke shop");
+    asia.wait("the revocation", |_| !has(&asia, "shop"));
 }

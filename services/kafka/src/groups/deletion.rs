@@ -52,7 +52,7 @@ async fn delete_group(call: &Call, name: &str, cursors: &Cursors, deadline: Inst
         let Some(group) = registry.find(name, user(call))? else {
             return cursors.has(name).then(BTreeMap::new).ok_or(Error::GroupIdNotFound);
         };
-        // An empty group admits strangers, but they may not delete it.
+        // A group without an owner admits a reader of any topic, who must not delete the others' offsets.
         if !user(call).may_use(name, group) {
             return Err(Error::GroupAuthorizationFailed);
         }

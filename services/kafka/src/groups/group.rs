@@ -175,7 +175,7 @@ impl Group {
                 (false, true) => Phase::Stable,
                 (false, false) => Phase::Joining { since: now, not_before: now },
             },
-            owner: stored.owner.filter(|_| !is_superseded),
+            owner: stored.owner.filter(|owner| !owner.is_empty() && !is_superseded),
             committer: stored.committer,
             consumers,
             uses_consumer_protocol: stored.uses_consumer_protocol,

@@ -95,8 +95,8 @@ impl From<ResponseError> for Refusal {
                 "this gateway doesn't coordinate the group at the moment"
             }
             ResponseError::GroupAuthorizationFailed => {
-                "the group is reserved, or in use for topics that this principal may not read; use \
-                 another group.id, or allow the principal to read kafka:GROUP"
+                "the group belongs to another principal, or has topics that this one may not read; \
+                 use another group.id, or allow the principal to read kafka:GROUP"
             }
             ResponseError::PolicyViolation => {
                 "the group's offsets are copied from the site that writes, so it can't commit \

@@ -24,7 +24,7 @@ pub struct FoundOwner {
     pub topic: String,
 }
 
-/// Whether the cursors may change who can use the group. `is_joining`: the members of a group have asked already.
+/// Whether the cursors may change who can use the group. A later member need not ask, because the first one has.
 fn is_in_doubt(
     call: &Call,
     coordinator: &Coordinator,
@@ -78,7 +78,10 @@ async fn look_up(
     coordinator.with(|registry, time| {
         registry.prune(name, Freed::Kept, time, |group| {
             let is_lapsed = |it: &mut String| owner.is_none() && lapsed.contains(it.as_str());
-            group.changed |= group.owner.take_if(is_lapsed).is_some();
+            if let Some(former) = group.owner.take_if(is_lapsed) {
+                group.dismiss_principals(|principal| principal == former, time.running);
+                group.changed = true;
+            }
         });
         Ok(())
     })?;

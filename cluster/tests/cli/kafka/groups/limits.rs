@@ -54,18 +54,18 @@ fn a_commit_at_the_quota_is_refused_until_topics_are_deleted() {
 }
 
 #[test]
-fn an_empty_group_stays_only_for_its_offsets_or_its_reservation() {
+fn an_empty_group_stays_only_for_its_offsets() {
     let secured = Secured::start("7c94b1e3-2f60-4d8a-b5c7-0e1a3d6f8b24", &[]);
     let cluster = &secured.cluster;
     cluster.ok(&["log", "create", "short-lived"]);
-    let rules = ["read:orders", "read:short-lived", "read:kafka:reserved"];
+    let rules = ["read:orders", "read:short-lived"];
     let token = secured.token("app", &rules.map(|rule| ["--allow", rule]).concat());
     let member = |group| Member::new(secured.connect("app", &token), group);
-    let mut kept = ["reserved", "committed", "occupied"].map(member);
+    let mut kept = ["committed", "occupied"].map(member);
     let mut unused = ["uncommitted", "orphaned"].map(member);
-    let [reserved, committed, occupied] = &mut kept;
+    let [committed, occupied] = &mut kept;
     let [uncommitted, orphaned] = &mut unused;
-    for consumer in [reserved, committed, uncommitted] {
+    for consumer in [committed, uncommitted] {
         consumer.join(7, SUBSCRIPTION).unwrap();
         assert_eq!(consumer.offset(), -1);
         consumer.leave(4).unwrap();

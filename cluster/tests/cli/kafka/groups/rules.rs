@@ -1,4 +1,4 @@
-//! The rules for a group's topics decide who may use and see it.
+//! Who may use and see a group.
 
 use kafka_protocol::ResponseError::*;
 
@@ -8,6 +8,7 @@ use super::{
     consumers::Consumer,
 };
 use crate::{
+    access::with_token,
     cluster::Cluster,
     kafka::{
         harness::{Connection, Gateway},
@@ -62,7 +63,7 @@ impl Secured {
 fn a_migrated_group_admits_its_application_and_a_monitor_but_no_stranger() {
     let secured = Secured::start("6a1f3c52-8d47-4b90-a3e6-2c9b5d7e0f14", &[]);
     let connect = |name: &str, rule: &str| secured.log_in(name, rule);
-    let mut mover = Member::new(connect("mover", "read:*"), GROUP);
+    let mut mover = Member::new(connect("mover", "read,own:*"), GROUP);
     let mut monitor = Consumer::new(connect("monitor", "view:orders/#"), "monitor");
     let mut stranger = Consumer::new(connect("stranger", "read:x"), "stranger");
     let mut billing = Consumer::new(connect("billing", "read:orders"), "billing");
@@ -98,6 +99,55 @@ fn a_migrated_group_admits_its_application_and_a_monitor_but_no_stranger() {
 
     let mut named = Member::new(connect("named", &format!("view:kafka:{GROUP}")), GROUP);
     assert_eq!(&*named.describe(6).unwrap().group_state, "Stable");
+}
+
+#[test]
+fn a_group_and_its_cursors_have_one_owner_until_that_is_removed() {
+    let secured = Secured::start("5b2d7f40-9e13-4c68-a7d5-8c0f1e3b6a92", &[]);
+    let cluster = &secured.cluster;
+    let cursor = format!("kafka:{GROUP}");
+    let owner = || cluster.ok(&["cursor", "show", TOPIC, &cursor]);
+    let mut billing = Member::new(secured.log_in("billing", "read:orders"), GROUP);
+    let mut reports = Member::new(secured.log_in("reports", "read:*"), GROUP);
+    let sharing = ["--allow", "read:orders", "--allow", &format!("read:{cursor}")];
+    let mut second = Member::new(secured.log_in_with("second", &sharing), GROUP);
+
+    billing.commit(8, &[(0, 3, "")]).unwrap();
+    let refusals = [
+        reports.join(7, SUBSCRIPTION).err(),
+        reports.commit(8, &[(0, 4, "")]).err(),
+        reports.delete_offset(0).err(),
+        reports.delete(2).err(),
+    ];
+    assert_eq!(refusals, [Some(GroupAuthorizationFailed); 4]);
+    secured.gateway.await_line("the group belongs to another principal");
+    second.commit(8, &[(0, 5, "")]).unwrap();
+    assert!(owner().contains("owner    billing"), "{}", owner());
+
+    cluster.ok(&["access", "revoke", "billing"]);
+    reports.join(7, SUBSCRIPTION).unwrap();
+    reports.sync(5, b"").unwrap();
+    assert_eq!(reports.offset(), 5);
+    reports.commit(8, &[(0, 6, "")]).unwrap();
+    assert!(owner().contains("owner    reports"), "{}", owner());
+}
+
+#[test]
+fn a_group_that_has_only_its_cursors_is_closed_to_all_but_their_owner() {
+    let secured = Secured::start("9f4c1a63-0d85-4e27-b3a9-6e2d8b7c5f10", &[]);
+    let cluster = &secured.cluster;
+    let token = secured.token("billing", &["--allow", "read:orders"]);
+    let file = cluster.path("billing.token");
+    std::fs::write(&file, &token).unwrap();
+    let consume = ["consume", TOPIC, "--cursor", &format!("kafka:{GROUP}"), "--drain"];
+    let output = with_token(cluster, &file, &consume);
+    assert!(output.status.success(), "{output:?}");
+
+    let mut reports = Member::new(secured.log_in("reports", "read:orders"), GROUP);
+    assert_eq!(reports.join(7, SUBSCRIPTION).err(), Some(GroupAuthorizationFailed));
+    assert_eq!(reports.commit(8, &[(0, 4, "")]), Err(GroupAuthorizationFailed));
+    let mut billing = Member::new(secured.connect("billing", &token), GROUP);
+    billing.join(7, SUBSCRIPTION).unwrap();
 }
 
 #[test]
