@@ -8,6 +8,7 @@ use super::{Token, append, run, secured};
 use crate::{
     access::with_token,
     cluster::text,
+    program,
     sites::{Runner, Site},
 };
 
@@ -25,7 +26,7 @@ fn runners_profile(site: &Site) -> String {
 
 fn start_runner(link: &str, mirror: &Site, source: &Site) -> Runner {
     let [here, other] = [mirror, source].map(runners_profile);
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_quorate"));
+    let mut command = program::command(env!("CARGO_BIN_EXE_quorate"));
     command.args(["--profile", &here, "--no-env", "mirror", "run", link, "--from", &other]);
     let mut runner = Runner(Process::new(mirror.path("runner.log")));
     runner.0.start(command).expect("quorate starts");
@@ -50,7 +51,7 @@ fn a_link_carries_what_it_has_missed_and_follows_a_switch() {
     }
     let [leaked, kept] = ["shop"; 2].map(|name| Token::issue(&eu, name));
     us.ok(&["access", "copy", "--from", &eu.profile]);
-    let consume = ["consume", "orders", "--cursor", "work", "--drain"];
+    let consume = ["consume", "orders", "--cursor", "work", "--limit", "1"];
     assert!(with_token(&eu, &kept.file, &consume).status.success());
     run(&eu, &format!("access revoke shop --token {}", leaked.id));
     // A site that has only ever been the mirror revokes for itself.
@@ -73,7 +74,7 @@ fn a_link_carries_what_it_has_missed_and_follows_a_switch() {
     // The principal still follows the source.
     us.ok(&["access", "copy", "--from", &eu.profile, "--principal", "shop"]);
 
-    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile, "--force"]);
+    us.ok(&["mirror", "switch", "dr", "--from", &eu.profile, "--skip-checks"]);
     let other = Token::issue(&us, "first");
     let refused = with_token(&us, &other.file, &consume);
     assert!(text(&refused.stderr).contains("belongs to \"shop\""), "{refused:?}");

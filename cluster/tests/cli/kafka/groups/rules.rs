@@ -139,7 +139,9 @@ fn a_group_that_has_only_its_cursors_is_closed_to_all_but_their_owner() {
     let token = secured.token("billing", &["--allow", "read:orders"]);
     let file = cluster.path("billing.token");
     std::fs::write(&file, &token).unwrap();
-    let consume = ["consume", TOPIC, "--cursor", &format!("kafka:{GROUP}"), "--drain"];
+    let appended = cluster.quorate_with(&["append", TOPIC], b"1\n");
+    assert!(appended.status.success(), "{appended:?}");
+    let consume = ["consume", TOPIC, "--cursor", &format!("kafka:{GROUP}"), "--limit", "1"];
     let output = with_token(cluster, &file, &consume);
     assert!(output.status.success(), "{output:?}");
 
