@@ -2,13 +2,12 @@
 
 use std::fs;
 
-use quorate_local::Process;
+use quorate_local::{Process, program};
 
 use super::{Token, append, run, secured};
 use crate::{
     access::with_token,
     cluster::text,
-    program,
     sites::{Runner, Site},
 };
 
