@@ -23,9 +23,6 @@ const GAP_KEPT_FOR: Duration = Duration::from_secs(10);
 const MAX_GAPS: usize = 20_000;
 /// How far a producer's clock may be ahead of the cluster's for a search to find its records.
 const CLOCK_MARGIN_MS: u64 = 60_000;
-/// A search then reports how far it has got, so the consumer begins too early and skips nothing.
-/// kcat waits for five seconds.
-const SEARCH_FOR: Duration = Duration::from_secs(3);
 
 /// A consumer of a log. It may use several connections.
 #[derive(PartialEq, Eq, Hash)]
@@ -101,14 +98,13 @@ pub(super) async fn earliest(call: &Call, log: &Log, from: u64) -> Result<u64, R
 }
 
 /// The first archived record whose own time is `wanted_ms` or later. The archive is indexed by the
-/// time of the append, so this reads on from shortly before that time.
+/// time of the append, so this reads on from shortly before that time, until the request times out.
 pub(super) async fn search(
     call: &Call,
     log: &Log,
     bounds: Bounds,
     wanted_ms: i64,
 ) -> Result<Option<Found>, Refusal> {
-    let deadline = Instant::now() + SEARCH_FOR;
     let _share = call.gateway.fetcher.memory.of(&call.caller.tenant).reserve(4 * MIB).await;
     let margin_ms = if log.partition.rules.log_append_time { 0 } else { CLOCK_MARGIN_MS };
     let since_ms = wanted_ms.unsigned_abs().saturating_sub(margin_ms);
@@ -123,21 +119,16 @@ pub(super) async fn search(
             Ok::<_, Error>(())
         };
         let resumed = read.await.err().map(after_gap).transpose()?;
-        let mut last = None;
         for batch in &batches {
             for (offset, record) in (batch.first_offset()..).zip(stored_records(batch.bytes())) {
                 let time_ms = Time::of(record?.timestamp_ms, batch.timestamp_ms()).ms();
-                last = Some(Found { offset, time_ms });
                 if offset >= next && time_ms >= wanted_ms {
-                    return Ok(last);
+                    return Ok(Some(Found { offset, time_ms }));
                 }
             }
             next = batch.offsets().end;
         }
         next = resumed.unwrap_or(next);
-        if last.is_some() && next < bounds.start && Instant::now() >= deadline {
-            return Ok(last);
-        }
     }
     Ok(None)
 }
