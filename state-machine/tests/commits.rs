@@ -5,7 +5,7 @@ use proptest::{collection::vec, prelude::*};
 use quorate_state_machine::{
     access::{Action, Logs, Principal, PrincipalName, Rule},
     command::*,
-    cursor::{Ack, Cursor, CursorName, Mode, Span},
+    cursor::{Ack, Cursor, CursorName, Hold, Mode, Span, Start},
     level::FormatLevel,
     mirror::Role,
     outcome::{Accepted, Refused},
@@ -247,4 +247,19 @@ fn a_copy_of_an_earlier_kind_cannot_carry_a_commit() {
     bytes[length_at + 4] = 35;
     let refused = group.run_bytes(bytes.into()).unwrap_err().to_string();
     assert!(refused.contains("a form of a later level"), "{refused}");
+}
+
+#[test]
+fn only_its_coordinator_moves_the_cursor_of_a_kafka_group() {
+    let set = |to, hold| SetCursor { id: id(CURSOR), mode: Mode::Ordered, to, hold };
+    let rewind = || set(Some(Start::Oldest), None);
+    for (level, offset) in [(FormatLevel::V0_10, 0), (FormatLevel::V0_11, 3)] {
+        let mut group = group_at(level, None);
+        group.ok(rewind());
+        group.ok(commit(3, 5));
+        let is_refused = matches!(group.run(rewind()), Err(Refused::CursorUse { .. }));
+        assert_eq!(is_refused, level == FormatLevel::V0_11);
+        group.ok(set(None, Some(Hold { bytes: Some(9), age_ms: None })));
+        assert_eq!(committed(&group), Some((offset, 5)));
+    }
 }

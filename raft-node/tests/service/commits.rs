@@ -49,8 +49,8 @@ async fn a_reader_commits_and_deletes_and_an_operator_moves() {
 
     let to = Some(CursorPlace { place: Some(Place::Oldest(true)) });
     let set = SetCursorRequest { log: log(), cursor: CURSOR.to_owned(), to, ..Default::default() };
-    logs().set_cursor(by("root", set)).await.unwrap();
-    assert_eq!(shown().await, Some((0, 6, 0, 3)));
+    super::refused(logs().set_cursor(by("root", set)).await, ErrorKind::Invalid);
+    assert_eq!(shown().await, Some((99, 6, 3, 0)));
 
     let delete = async |caller, cursor: &str| {
         let request = DeleteCursorRequest { log: log(), cursor: cursor.into(), incarnation: None };

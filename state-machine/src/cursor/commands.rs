@@ -377,6 +377,12 @@ impl Replicated for SetCursor {
             cursor.position = offset_of(&log, Start::Oldest, compacted);
         }
         if let Some(to) = to {
+            // Only the coordinator knows whether the group has members, whose next commit would undo the move.
+            if cursor.has_coordinator() && session.has(FormatLevel::V0_11) {
+                let why = "it has the offset of a Kafka group, whose members would overwrite a move. Stop them, \
+                           and use `kafka-consumer-groups.sh --reset-offsets` or a Kafka admin client";
+                return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
+            }
             let to = offset_of(&log, *to, compacted);
             if to > log.next_offset {
                 return refuse(beyond(id, to, &log));
