@@ -44,6 +44,9 @@ pub const KAFKA_CURSOR_PREFIX: &str = "kafka:";
 pub const ARCHIVE_CURSOR_PREFIX: &str = "_archive.";
 /// Begins the names of the cursors in which writers keep their progress.
 pub const PROGRESS_CURSOR_PREFIX: &str = "_progress.";
+/// The promotion of a partial copy puts this byte before the state of each outbox's cursor, because the log may have
+/// records of the outbox that the state doesn't count.
+pub const LAGGING_STATE: u8 = 0xff;
 /// The cursors that record how much of a commit a partition has. The staging log's nonce in 16 hexadecimal digits, a
 /// dot and the transaction's number follow.
 pub const TRANSACTION_CURSOR_PREFIX: &str = "_progress.txn.";

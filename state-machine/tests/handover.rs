@@ -2,7 +2,7 @@
 
 use quorate_state_machine::{
     command::*,
-    cursor::{Ack, Claimed, Cursor, Mode, Span, Start},
+    cursor::{Ack, Claimed, Cursor, LAGGING_STATE, Mode, Span, Start},
     level::FormatLevel,
     mirror::{Handover, Role},
     outcome::{Accepted, Refused},
@@ -12,7 +12,7 @@ use quorate_state_machine::{
 };
 
 use crate::{
-    copies::{Group, NOW, append, claim, id},
+    copies::{Group, NOW, append, claim, id, queue},
     mirrors::{Runner, change, create, create_log, source, update},
 };
 
@@ -143,6 +143,32 @@ fn a_producer_continues_although_none_of_its_batches_was_copied() {
         let (mut group, mut runner) = mirror();
         let past_the_end = group.run(runner.next(update(early, &[])));
         assert!(matches!(past_the_end, Err(Refused::BadCopy { .. })), "{past_the_end:?}");
+    }
+}
+
+#[test]
+fn the_promotion_of_a_partial_copy_marks_the_progress_of_outboxes() {
+    let outbox = format!("_progress.{:032x}", 7);
+    let names = [outbox.as_str(), "_progress.files.07", "worker"];
+    for (level, partial, is_marked) in [
+        (FormatLevel::V0_11, true, true),
+        (FormatLevel::V0_11, false, false),
+        (FormatLevel::V0_10, true, false),
+    ] {
+        let mut group = Group::at(level);
+        group.ok(change(create(Role::Copy, 0)));
+        let mut runner = Runner::start(&mut group);
+        let cursor = queue().cursors.remove(0).1;
+        let cursors = names.map(|name| (id(name).name, cursor.clone())).into();
+        group.ok(runner.next(LogUpdate { cursors, ..update(source(), &[0, 2]) }));
+        group.ok(runner.next(LogUpdate { partial, ..update(source(), &[4]) }));
+        group.ok(change(PROMOTE));
+        let reader = group.state.reader().unwrap();
+        for name in names {
+            let found = reader.cursor(&group.log(), &id(name).name).unwrap().unwrap();
+            let mark = if is_marked && name == outbox { &[LAGGING_STATE][..] } else { &[] };
+            assert_eq!(found.cursor.state, [mark, &cursor.state].concat(), "{name} at {level}");
+        }
     }
 }
 

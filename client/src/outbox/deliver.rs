@@ -7,7 +7,7 @@
 use std::{sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
-use quorate_proto::reserved::PROGRESS_CURSOR_PREFIX;
+use quorate_proto::reserved::{LAGGING_STATE, PROGRESS_CURSOR_PREFIX};
 
 use super::{
     Shared,
@@ -161,6 +161,10 @@ impl Deliverer {
                 let origin = seal(&Origin::new(id, info, from));
                 self.shared.disk(move |open| open.store.replace(origin::FILE, &origin)).await?;
             }
+            if claimed.state.starts_with(&[LAGGING_STATE]) {
+                // Nothing is in doubt any more, and records that are staged later must not seem to be.
+                client.acknowledge(&acknowledgement).await?;
+            }
             self.recover = false;
             self.shared.disk(move |open| open.confirm(from, incarnation, None)).await?;
             self.shared.status.send_modify(|status| status.verified = true);
@@ -285,6 +289,8 @@ pub fn locate(
 ) -> Result<Option<Mark>> {
     let (manifest, oldest) = (store.manifest.clone(), store.oldest());
     let promoted = manifest.incarnation != Some(incarnation) && incarnation >= PROMOTED;
+    let lagging = state.strip_prefix(&[LAGGING_STATE]);
+    let state = lagging.unwrap_or(state);
     let mark = match manifest.incarnation {
         _ if !state.is_empty() => Mark::from_state(state),
         None => Some(manifest.delivered),
@@ -292,6 +298,10 @@ pub fn locate(
         Some(_) => (promoted && is_empty).then(Mark::default),
     };
     let (error, delivered) = match mark {
+        // The log may have any of the records after the mark.
+        Some(mark) if store.has(mark) && lagging.is_some() && mark != store.end => {
+            (OutboxError::ProgressLost, mark)
+        }
         Some(mark) if store.has(mark) => return Ok(Some(mark)),
         Some(mark) if mark.records < oldest.records => {
             (OutboxError::Lost { records: mark.records..oldest.records }, oldest)

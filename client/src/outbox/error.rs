@@ -46,7 +46,7 @@ pub enum OutboxError {
     Diverged,
     /// The log no longer says what was delivered.
     #[error(
-        "the log does not know this outbox: its cursor was deleted or lost in a promotion, the log was recreated, or this is another cluster"
+        "the log does not know what this outbox has delivered: its cursor was deleted, a promotion has lost it or its latest changes, the log was recreated, or this is another cluster"
     )]
     ProgressLost,
     /// The log has lost delivered records in a forced promotion or a restore, and the folder no longer has them.

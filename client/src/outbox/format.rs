@@ -5,7 +5,7 @@
 //!            | log name | CRC32C u32
 //! segment  = frame*
 //! frame    = mark before | mark after | length u32 | CRC32C of the batch u32 | CRC32C so far u32 | batch | 0xff
-//! state    = version u8 | mark
+//! state    = 0xff? | version u8 | mark        (0xff: `LAGGING_STATE`, which only a node writes)
 //! mark     = records u64 | tag u64
 //! sealed   = Protobuf message | CRC32C u32
 //! ```

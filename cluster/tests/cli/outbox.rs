@@ -2,7 +2,8 @@
 
 use std::{fs, io::Write as _, path::Path, process::Stdio, time::Duration};
 
-use quorate_client::{Client, OutboxError, Record};
+use quorate_client::{Acknowledgement, ClaimOptions, Client, OutboxError, Record};
+use quorate_proto::reserved::LAGGING_STATE;
 
 use crate::{
     cluster::{Cluster, Guard, TIMEOUT, text},
@@ -55,6 +56,50 @@ fn copy(from: &Path, to: &Path) {
     for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
         fs::copy(entry.path(), to.join(entry.file_name())).unwrap();
     }
+}
+
+/// Marks the cursor of the only outbox, as the promotion of a partial copy does.
+fn mark_as_lagging(cluster: &Cluster) {
+    let listing = cluster.ok(&["cursor", "list", "l"]);
+    let cursor = listing.split_whitespace().find(|word| word.starts_with("_progress.")).unwrap();
+    let client = client_of(cluster);
+    cluster.wait("a claim on the outbox's cursor", |_| {
+        block_on(async {
+            let claimed = client.claim("l", cursor, &ClaimOptions::default()).await.unwrap();
+            let Some(claim) = claimed.claim else { return false };
+            let acknowledgement = Acknowledgement {
+                log: "l".to_owned(),
+                cursor: cursor.to_owned(),
+                claim,
+                state: Some([&[LAGGING_STATE], &claimed.state[..]].concat().into()),
+                release: true,
+                ..Acknowledgement::default()
+            };
+            client.acknowledge(&acknowledgement).await.unwrap();
+            true
+        })
+    });
+}
+
+#[test]
+fn an_outbox_whose_cursor_may_lag_stops_unless_it_has_no_later_records() {
+    let mut cluster = Cluster::of(1);
+    prepare(&cluster);
+    let dir = cluster.path("outbox");
+    assert_ends(stage(&cluster, &dir, &[], &lines(0..2)), 0, "delivered 2 records");
+    mark_as_lagging(&cluster);
+    assert_eq!(stage(&cluster, &dir, &[], "").0, 0);
+    assert_ends(stage(&cluster, &dir, &[], &lines(2..4)), 0, "delivered 2 records");
+
+    mark_as_lagging(&cluster);
+    cluster.kill_node(1);
+    assert_ends(stage(&cluster, &dir, &["--timeout", "200ms"], &lines(4..6)), 5, "only staged");
+    cluster.start_node(1);
+    let (code, said) = stage(&cluster, &dir, &["--timeout", "60s"], "");
+    assert!(code != 0 && said.contains("--outbox-recover"), "exit code {code}: {said}");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..4));
+    assert_ends(stage(&cluster, &dir, &["--outbox-recover"], ""), 0, "delivered 2 records");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..6));
 }
 
 #[test]

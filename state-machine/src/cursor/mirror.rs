@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::{Cursor, CursorName, Summary, apply, retries};
+use super::{Cursor, CursorName, LAGGING_STATE, PROGRESS_PREFIX, Summary, apply, retries};
 use crate::{
     apply::{Done, Session},
     archive::CURSOR_PREFIX,
@@ -13,7 +13,7 @@ use crate::{
     copy::LEAP,
     keys::{self, CURSOR, HOLD, OWN_CURSOR},
     level::FormatLevel,
-    limits::{MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
+    limits::{MAX_CURSOR_STATE_BYTES, MAX_CURSORS_PER_LOG, MAX_HOLDING_CURSORS},
     logs,
     outcome::Refused,
     types::{Incarnation, Offset},
@@ -84,6 +84,26 @@ pub(crate) fn forget_local_marks<V: View>(
 ) -> Result<(), ViewError> {
     for (name, _) in rows(session, OWN_CURSOR, of)? {
         session.set_row(keys::cursor(OWN_CURSOR, of, &name), None);
+    }
+    Ok(())
+}
+
+/// Marks the progress of outboxes in a partial copy that becomes writable. Its batches have travelled ahead of its
+/// cursors, so an outbox that trusted its cursor would append some records again.
+pub(crate) fn mark_outboxes_as_lagging<V: View>(
+    session: &mut Session<'_, V>,
+    of: Incarnation,
+) -> Result<(), ViewError> {
+    let is_id = |id: &str| id.len() == 32 && id.bytes().all(|digit| digit.is_ascii_hexdigit());
+    for (name, row) in rows(session, CURSOR, of)? {
+        let mut cursor = Cursor::decode(&row).map_err(ViewError::damaged("the row of a cursor"))?;
+        if name.strip_prefix(PROGRESS_PREFIX).is_some_and(is_id)
+            && cursor.state.first().is_some_and(|first| *first != LAGGING_STATE)
+            && cursor.state.len() < MAX_CURSOR_STATE_BYTES
+        {
+            cursor.state = [&[LAGGING_STATE], &cursor.state[..]].concat().into();
+            apply::store(session, of, &name, Some(&cursor));
+        }
     }
     Ok(())
 }

@@ -77,6 +77,9 @@ use crate::{
 /// Cursors whose names begin with this keep a writer's progress in their state. They are no consumers.
 pub const PROGRESS_PREFIX: &str = "_progress.";
 
+/// Precedes the state of an outbox's cursor if the log may have records of that outbox which the state doesn't count.
+pub const LAGGING_STATE: u8 = 0xff;
+
 /// The progress of publishing a Kafka transaction. Each transaction has its own cursor, so writers may also delete them.
 pub const TRANSACTION_PREFIX: &str = "_progress.txn.";
 

@@ -327,7 +327,10 @@ pub(super) fn open<V: View>(
     name: &LogName,
     mut log: LogMeta,
 ) -> Result<(), ViewError> {
-    assert!(log.mirroring.copy.take().is_some(), "only a copy is opened");
+    let copy = log.mirroring.copy.take().expect("only a copy is opened");
+    if copy.partial && session.has(FormatLevel::V0_11) {
+        cursor::mirror::mark_outboxes_as_lagging(session, log.incarnation)?;
+    }
     // After a forced promotion, the missing rows will never come.
     log.table.iter_mut().for_each(|table| table.incomplete = false);
     log.following = Following::default();

@@ -134,6 +134,7 @@ mod tests {
         assert_eq!(cursor::KAFKA_PREFIX, reserved::KAFKA_CURSOR_PREFIX);
         assert_eq!(cursor::LOCK_PREFIX, reserved::LOCK_PREFIX);
         assert_eq!(cursor::PROGRESS_PREFIX, reserved::PROGRESS_CURSOR_PREFIX);
+        assert_eq!(cursor::LAGGING_STATE, reserved::LAGGING_STATE);
         assert_eq!(cursor::TRANSACTION_PREFIX, reserved::TRANSACTION_CURSOR_PREFIX);
         assert_eq!(mirror::SITE_LOCAL_PREFIX, reserved::KAFKA_LOG_PREFIX);
     }
