@@ -113,6 +113,7 @@ pub async fn all_entries(
         committed_ms: proposed.unwrap_or(by_state).0,
         unconfirmed: unconfirmed(&certain, &all).map_err(io::Error::other)?,
         removals: removals(&certain, &all).map_err(io::Error::other)?,
+        ..Salvaged::default()
     })
 }
 

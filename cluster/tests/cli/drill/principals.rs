@@ -144,6 +144,24 @@ fn a_restore_adds_the_archives_latest_principals_only_on_request() {
 }
 
 #[test]
+fn a_restore_keeps_the_revocations_that_only_a_survivor_has() {
+    let [mut old, new] = ['a', 'b'].map(secured);
+    append(&old, "orders", "1\n");
+    run(&old, "access add shop --allow read:*");
+    let [kept, leaked] = ["shop"; 2].map(|name| Token::issue(&old, name));
+    let archive = old.path("archive").display().to_string();
+    run(&old, &format!("archive run --once --tokens --to {archive}"));
+    run(&old, &format!("access revoke shop --token {}", leaked.id));
+    old.kill_node(1);
+    let (_process, survivor) = crate::restore::survivors::salvage(&old, 1);
+
+    // The survivor is its cluster's majority.
+    let sources = format!("--archive {archive} --survivors {survivor} --force");
+    run(&new, &format!("restore {sources} --yes --logs orders --principals"));
+    assert!(kept.works_at(&new) && !leaked.works_at(&new));
+}
+
+#[test]
 fn the_advice_to_archive_tokens_includes_the_permission() {
     let site = secured('a');
     append(&site, "orders", "1\n");

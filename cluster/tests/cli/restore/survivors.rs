@@ -63,6 +63,21 @@ fn one_survivor_of_a_secured_cluster_is_enough() {
 }
 
 #[test]
+fn a_survivor_that_has_diverged_is_used_only_on_request() {
+    let (mut old, new) = (Cluster::start(), Cluster::another(1));
+    append_everywhere(&old, "l", "a");
+    (1..=3).for_each(|node| old.kill_node(node));
+    std::fs::write(old.data_of(1).join("DIFFERS"), "its state differed").unwrap();
+    let (_process, survivor) = salvage(&old, 1);
+
+    let restore = format!("restore --yes --survivors {survivor}");
+    refused(&new, &restore, &["node 1 has left service", "--force"]);
+    assert!(names(&new).is_empty());
+    ok(&new, &format!("{restore} --force"));
+    assert_eq!(read(&new, "l"), "a");
+}
+
+#[test]
 fn the_archive_or_a_survivor_is_used_whichever_is_ahead() {
     let (mut old, new) = (Cluster::start(), Cluster::another(2));
     append_everywhere(&old, "only-here", "1");

@@ -3,11 +3,11 @@
 //! Its table of principals may lack revocations, and the administrators' credentials may have been lost with the other
 //! nodes. So the table is ignored, and the operator gets a token that is valid until this process exits.
 
-use quorate_proto::v1::ErrorKind;
+use quorate_proto::{admin::v1::Principal, v1::ErrorKind};
 use sha2::{Digest, Sha256};
 
-use super::{Access, Caller, Credentials, grant};
-use crate::api::{errors::ApiError, salvage};
+use super::{Access, Caller, Credentials, grant, service::wire_principal};
+use crate::api::{context::Context, errors::ApiError, salvage};
 
 pub(super) enum Readers {
     Anyone,
@@ -45,5 +45,18 @@ impl Access {
         let is_first = self.salvage.set(hash.map_or(Readers::Anyone, Readers::Token)).is_ok();
         assert!(is_first, "invariant: a node is salvaged once");
         token
+    }
+
+    /// The principals as this node has them, for a restore that finds no newer ones.
+    ///
+    /// # Errors
+    /// The table is damaged.
+    pub fn salvaged_principals(&self, context: &Context) -> Result<Vec<Principal>, ApiError> {
+        let table = self.table(context)?;
+        Ok(table
+            .principals
+            .iter()
+            .map(|(name, principal)| wire_principal(name, principal))
+            .collect())
     }
 }

@@ -45,7 +45,7 @@ pub(super) fn wire_rule(rule: &Rule) -> wire::Rule {
     wire::Rule { actions, logs: rule.logs.to_string() }
 }
 
-fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principal {
+pub(super) fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principal {
     let token = |token: &Token| wire::Token {
         sha256: token.hash.to_vec().into(),
         expires_ms: token.expires.0,

@@ -42,6 +42,7 @@ use crate::{
     },
     observe::exit::{ExitCode, Fatal},
     peer::{grpc::GrpcTransport, options::PeerOptions, stats::PeerStats},
+    replicas::FIRST,
     runtime::{Consensus, Edge},
     shutdown::Signals,
 };
@@ -92,7 +93,14 @@ pub async fn run(
         for replica in context.replicas.local() {
             replica.end_tasks().await;
         }
-        context.salvaged.get_or_init(|| data.salvaged.clone());
+        let differs = compare::refuse_what_differed(&config.data_dir).is_err();
+        let mut salvaged = data.salvaged.clone();
+        salvaged.values_mut().for_each(|group| group.differs = differs);
+        if let Some(first) = salvaged.get_mut(&FIRST) {
+            let principals = context.access.salvaged_principals(&context);
+            first.principals = principals.map_err(|e| storage("the principals", e.0.message))?;
+        }
+        context.salvaged.get_or_init(|| salvaged);
         let secured = authority.is_some()
             || !config.auth.administrators.is_empty()
             || data.may_have_principals();
@@ -109,7 +117,7 @@ pub async fn run(
             groups: report::groups(&data),
             absent: data.absent.iter().map(|id| id.0).collect(),
             damaged: report::damaged(&data),
-            warnings: warnings(&config, &data),
+            warnings: warnings(&data, differs),
         });
         Err(port.serve(&config, security, context).await)
     };
@@ -174,11 +182,11 @@ async fn blank_node(
     Ok((settings, seams))
 }
 
-fn warnings(config: &Config, data: &Data) -> Vec<String> {
+fn warnings(data: &Data, differs: bool) -> Vec<String> {
     let log = data.log_damage.iter().map(|why| {
         format!("the Raft log can't be read, so the groups end where they were last flushed: {why}")
     });
-    let differed = compare::refuse_what_differed(&config.data_dir).is_err().then(|| {
+    let differed = differs.then(|| {
         "this node's data was found to differ from the other nodes'. Prefer another survivor, or an \
          archive"
             .to_owned()

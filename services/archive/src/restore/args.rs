@@ -74,14 +74,14 @@ pub struct RestoreArgs {
     /// within seconds
     #[arg(long)]
     pub(super) resume_retention: bool,
-    /// Add the principals and tokens of the archive's newest round, except administrators, runners,
-    /// and whatever this cluster has revoked or changed
-    #[arg(long, requires = "from")]
+    /// Add the principals and tokens of the archive's newest round, or of a survivor that is ahead of
+    /// it, except administrators, runners, and whatever this cluster has revoked or changed
+    #[arg(long)]
     pub(super) principals: bool,
     /// Write nothing to the archive; its --keep may then delete the chain that is being restored
     #[arg(long, requires = "from")]
     pub(super) no_pin: bool,
-    /// Use the survivors although they are a majority, or although they all lack a group or rows.
+    /// Use the survivors although they are a majority, have diverged, or all lack a group or rows.
     /// With --group: use the archive although a replica has survived, or begin without logs if
     /// there is neither
     #[arg(long, requires = "replicas")]

@@ -252,38 +252,23 @@ impl Plan {
         } else {
             explain(&incomplete, args, archived.as_ref()).await
         });
-        let mut principals = Vec::new();
         if let Some(archived) = &archived {
             logs.iter_mut().for_each(|log| archived.settle_parts(log));
-            // Logs that return to their own, living cluster find its current principals there.
-            let replaces_all =
-                args.selects("*") && args.prefix().is_empty() && args.group.is_none();
-            if replaces_all || !archived.archive.manifest().is_of(&target.cluster_id) {
-                principals = archived.point().principals().to_vec();
-                let point = archived.point();
-                let was_secured = point.log(quorate_proto::route::AUDIT_LOG).is_some();
-                if point.header().lacks_principals || (principals.is_empty() && was_secured) {
-                    notes.push(quorate_kit::target::qualify(
-                        "the archive lacks the principals of this round, as it does if the archiver \
-                         may not read their rules; add them with quorate access add",
-                    ));
-                }
+        }
+        let mut principals = match (survivors.of_principals(), &archived) {
+            (Some(survivor), _) => survivor.principals.clone(),
+            (None, Some(archived)) => archived_principals(archived, args, target, &mut notes),
+            (None, None) => {
+                let note = "no survivor has the principals; add them with quorate access add, and \
+                            revoke their revoked certificates again";
+                notes.push(quorate_kit::target::qualify(note));
+                Vec::new()
             }
-            if !args.selects("*") {
-                principals =
-                    principals.into_iter().filter_map(|it| needed_for(it, &logs)).collect();
-            }
-            if !principals.is_empty() && !args.survivors.is_empty() {
-                notes.push(
-                    "the principals are those of the archive: survivors don't supply later grants and \
-                     revocations, so check the rules before you add them"
-                        .into(),
-                );
-            }
-        } else {
-            let note = "survivors don't supply principals; add them with quorate access add, and \
-                        revoke their revoked certificates again";
-            notes.push(quorate_kit::target::qualify(note));
+        };
+        // The plan is printed, and shows no token's hash.
+        principals.iter_mut().for_each(Principal::keep_only_logins);
+        if !args.selects("*") {
+            principals = principals.into_iter().filter_map(|it| needed_for(it, &logs)).collect();
         }
         logs.iter_mut().for_each(|log| log.lacks_rows &= log.needs_rows());
         let overdue_scheduled = schedules::overdue(&logs, archived.as_ref(), &mut notes).await;
@@ -311,6 +296,29 @@ impl Plan {
     pub fn bytes(&self) -> u64 {
         self.logs.iter().map(|log| log.bytes).sum()
     }
+}
+
+/// The principals of the restored round. Logs that return to their own, living cluster find its
+/// current principals there.
+fn archived_principals(
+    archived: &Archived,
+    args: &RestoreArgs,
+    target: &Target,
+    notes: &mut Vec<String>,
+) -> Vec<Principal> {
+    let replaces_all = args.selects("*") && args.prefix().is_empty() && args.group.is_none();
+    if !replaces_all && archived.archive.manifest().is_of(&target.cluster_id) {
+        return Vec::new();
+    }
+    let point = archived.point();
+    let was_secured = point.log(quorate_proto::route::AUDIT_LOG).is_some();
+    if point.header().lacks_principals || (point.principals().is_empty() && was_secured) {
+        notes.push(quorate_kit::target::qualify(
+            "the archive lacks the principals of this round, as it does if the archiver may not read \
+             their rules; add them with quorate access add",
+        ));
+    }
+    point.principals().to_vec()
 }
 
 /// What a restore of only these logs carries of a principal. Its certificates stay revoked in any case, because the

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use futures::future::try_join_all;
 use quorate_kit::{exit::Failure, options::Global};
-use quorate_proto::{copy::v1 as copy, route::Layout};
+use quorate_proto::{admin::v1::Principal, copy::v1 as copy, route::Layout};
 
 use self::node::{Lack, Node, View};
 use super::{
@@ -41,6 +41,8 @@ pub(super) struct Supplier {
     pub end: copy::CutEnd,
     /// All of its logs.
     pub known: Vec<copy::KnownLog>,
+    /// Only in group 0.
+    pub principals: Vec<Principal>,
 }
 
 impl Survivors {
@@ -61,6 +63,15 @@ impl Survivors {
             return Ok(Self::default());
         };
         check_identities(&nodes, target, archived)?;
+        if let Some(node) = nodes.iter().find(|node| node.differs && !args.force) {
+            let what = format!(
+                "node {} has left service because its data differed from that of a majority, so it \
+                 may have wrong records",
+                node.id
+            );
+            return Err(Failure::refused(what)
+                .advise("restore without it; if it has the only copy, add --force"));
+        }
         let layout = last_layout(newest, &nodes, archived)?;
 
         let manifest = archived.map(|archived| archived.archive.manifest());
@@ -87,7 +98,8 @@ impl Survivors {
             let Some(source) = source else { continue };
             let others = choice::choose(&offers, None).filter(|_| partial && source.node.is_none());
             let supplier = others.unwrap_or(source).node.and_then(|id| views.remove(&id));
-            let supplier = supplier.map(|(node, View { end, mut logs, removals, known, .. })| {
+            let supplier = supplier.map(|(node, view)| {
+                let View { end, mut logs, removals, known, principals, .. } = view;
                 let proofs = offers.iter().map(|offer| offer.committed_index);
                 let archive = archive.filter(|_| others.is_none()).map(|a| a.log_index);
                 let confirmed = proofs.chain(archive).any(|index| index >= end.log_index);
@@ -102,7 +114,7 @@ impl Survivors {
                         salvaged.push((name, Log { unconfirmed_from, ..log }));
                     }
                 }
-                Supplier { node: node.clone(), end, known }
+                Supplier { node: node.clone(), end, known, principals }
             });
             groups.push(Group { number, source, others, supplier });
         }
@@ -140,6 +152,12 @@ impl Survivors {
         logs.retain(|name, _| replaced.binary_search(&layout.group_of(name)).is_err());
         logs.extend(salvaged);
         Ok(Self { groups, lacks_groups: !lost.is_empty() })
+    }
+
+    /// The survivor with the latest principals. `None`: there is none, or the archive is ahead of it.
+    pub fn of_principals(&self) -> Option<&Supplier> {
+        let first = self.groups.first().filter(|group| group.number == 0)?;
+        first.supplier.as_ref().filter(|_| first.source.node.is_some())
     }
 
     /// A hash of what the survivors supply. Nodes at the same position have the same logs.

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use quorate_client::{Client, ErrorKind, copy::Export};
 use quorate_kit::{exit::Failure, options::Global, profile, sdk};
-use quorate_proto::{copy::v1 as copy, route::Layout};
+use quorate_proto::{admin::v1::Principal, copy::v1 as copy, route::Layout};
 
 use crate::{restore::plan::Log, store_args::printable};
 
@@ -13,6 +13,8 @@ pub(in crate::restore) struct Node {
     pub id: u64,
     pub cluster_id: Vec<u8>,
     pub layout: Layout,
+    /// It has left service because its data differed from that of a majority.
+    pub differs: bool,
     /// As the user has named it.
     name: String,
     client: Client,
@@ -28,6 +30,8 @@ pub(super) struct View {
     pub removals: Vec<copy::UnconfirmedRemoval>,
     /// The logs, for an export that is to send nothing of them.
     pub known: Vec<copy::KnownLog>,
+    /// Only in group 0.
+    pub principals: Vec<Principal>,
 }
 
 /// Why a survivor can't supply a group.
@@ -50,6 +54,7 @@ impl Node {
             id: 0,
             cluster_id: Vec::new(),
             layout: Layout::new(1, 0),
+            differs: false,
             name,
             client,
             patterns,
@@ -68,7 +73,8 @@ impl Node {
                      the node, and run quorate-node salvage with its configuration"));
         }
         let cluster_id = opened.cluster_id.to_vec();
-        Ok(Self { id: opened.node_id, cluster_id, layout: opened.layout(), ..node })
+        let differs = opened.salvaged.as_ref().is_some_and(|salvaged| salvaged.differs);
+        Ok(Self { id: opened.node_id, cluster_id, layout: opened.layout(), differs, ..node })
     }
 
     pub fn failure(&self, error: quorate_client::Error) -> Failure {
@@ -151,7 +157,8 @@ impl Node {
         }
         logs.values_mut().for_each(|log| log.epoch_floor = end.epoch_floor);
         let removals = opened.salvaged.iter().flat_map(|it| it.removals.clone()).collect();
-        Ok(Ok(View { opened, end, logs, removals, known }))
+        let principals = opened.salvaged.iter().flat_map(|it| it.principals.clone()).collect();
+        Ok(Ok(View { opened, end, logs, removals, known, principals }))
     }
 
     /// Asks for the batches and rows of a group that are not `known`.
