@@ -152,7 +152,7 @@ fn a_restore_keeps_the_revocations_that_only_a_survivor_has() {
     let archive = old.path("archive").display().to_string();
     run(&old, &format!("archive run --once --tokens --to {archive}"));
     run(&old, &format!("access revoke shop --token {}", leaked.id));
-    old.kill_node(1);
+    old.cluster.kill_node(1);
     let (_process, survivor) = crate::restore::survivors::salvage(&old, 1);
 
     // The survivor is its cluster's majority.

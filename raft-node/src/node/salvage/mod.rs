@@ -97,8 +97,13 @@ pub async fn run(
         let mut salvaged = data.salvaged.clone();
         salvaged.values_mut().for_each(|group| group.differs = differs);
         if let Some(first) = salvaged.get_mut(&FIRST) {
-            let principals = context.access.salvaged_principals(&context);
-            first.principals = principals.map_err(|e| storage("the principals", e.0.message))?;
+            match context.access.salvaged_principals(&context) {
+                Ok(principals) => first.principals = principals,
+                Err(error) => {
+                    progress(&format!("the principals can't be read: {}", error.0.message));
+                    first.lacks_principals = true;
+                }
+            }
         }
         context.salvaged.get_or_init(|| salvaged);
         let secured = authority.is_some()

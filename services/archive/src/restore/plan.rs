@@ -255,18 +255,17 @@ impl Plan {
         if let Some(archived) = &archived {
             logs.iter_mut().for_each(|log| archived.settle_parts(log));
         }
-        let mut principals = match (survivors.of_principals(), &archived) {
-            (Some(survivor), _) => survivor.principals.clone(),
+        let salvaged = survivors.of_principals().map(|survivor| &survivor.principals);
+        let mut principals = match (salvaged, &archived) {
+            (Some(Some(principals)), _) => principals.clone(),
             (None, Some(archived)) => archived_principals(archived, args, target, &mut notes),
-            (None, None) => {
-                let note = "no survivor has the principals; add them with quorate access add, and \
+            (Some(None), _) | (None, None) => {
+                let note = "no source has the latest principals; add them with quorate access add, and \
                             revoke their revoked certificates again";
                 notes.push(quorate_kit::target::qualify(note));
                 Vec::new()
             }
         };
-        // The plan is printed, and shows no token's hash.
-        principals.iter_mut().for_each(Principal::keep_only_logins);
         if !args.selects("*") {
             principals = principals.into_iter().filter_map(|it| needed_for(it, &logs)).collect();
         }

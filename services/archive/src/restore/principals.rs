@@ -25,7 +25,7 @@ impl Principals {
         let access = Access::of(&target.client);
         access.check_may_copy().await?;
         let (latest, origin) = match (plan.survivors.of_principals(), &plan.archived) {
-            (Some(Supplier { node, principals, .. }), _) => {
+            (Some(Supplier { node, principals: Some(principals), .. }), _) => {
                 let latest = Snapshot::archived(&units::hex(&node.cluster_id), principals.clone());
                 (latest, format!("the last entry of node {}", node.id))
             }
@@ -33,8 +33,8 @@ impl Principals {
                 let latest = of_newest_round(archived, &mut plan.notes).await?;
                 (latest, "the archive's newest round".to_owned())
             }
-            (None, None) => {
-                let what = "no survivor has the principals; nothing was restored";
+            (Some(_), _) | (None, None) => {
+                let what = "no source has the latest principals; nothing was restored";
                 return Err(Failure::refused(what).advise(WITHOUT));
             }
         };

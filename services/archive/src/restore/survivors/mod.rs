@@ -41,8 +41,8 @@ pub(super) struct Supplier {
     pub end: copy::CutEnd,
     /// All of its logs.
     pub known: Vec<copy::KnownLog>,
-    /// Only in group 0.
-    pub principals: Vec<Principal>,
+    /// Only group 0 has any. `None`: they are damaged.
+    pub principals: Option<Vec<Principal>>,
 }
 
 impl Survivors {

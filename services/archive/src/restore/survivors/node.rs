@@ -30,8 +30,8 @@ pub(super) struct View {
     pub removals: Vec<copy::UnconfirmedRemoval>,
     /// The logs, for an export that is to send nothing of them.
     pub known: Vec<copy::KnownLog>,
-    /// Only in group 0.
-    pub principals: Vec<Principal>,
+    /// Only group 0 has any. `None`: they are damaged.
+    pub principals: Option<Vec<Principal>>,
 }
 
 /// Why a survivor can't supply a group.
@@ -157,7 +157,8 @@ impl Node {
         }
         logs.values_mut().for_each(|log| log.epoch_floor = end.epoch_floor);
         let removals = opened.salvaged.iter().flat_map(|it| it.removals.clone()).collect();
-        let principals = opened.salvaged.iter().flat_map(|it| it.principals.clone()).collect();
+        let intact = opened.salvaged.as_ref().filter(|salvaged| !salvaged.lacks_principals);
+        let principals = intact.map(|salvaged| salvaged.principals.clone());
         Ok(Ok(View { opened, end, logs, removals, known, principals }))
     }
 
