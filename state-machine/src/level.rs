@@ -169,6 +169,7 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Principal, 6, FormatLevel::V0_9), // with revoked certificates, or a token's time of issue
     (Form::Principal, 7, FormatLevel::V0_10), // with a sponsor, the action `own`, or a prefix `NAME-*`
     (Form::Principal, 8, FormatLevel::V0_10), // with logins
+    (Form::Principal, 9, FormatLevel::V0_11), // with a certificate that is revoked under any name
     (Form::Access, 1, FormatLevel::V0_7),
     (Form::Cursor, 1, FormatLevel::V0_7),
     (Form::Cursor, 2, FormatLevel::V0_8), // with states that were stored without records

@@ -145,7 +145,7 @@ fn only_an_administrator_ends_a_sponsorship() {
         group.set_as(caller, "app", sponsored(stated, may(ALL, "*", RATE))).unwrap();
         assert_eq!(group.sponsor_of("app").unwrap(), "lead");
     }
-    let revoked = RevokedCertificate { digest: [1; 8], expires: TimestampMs(1) };
+    let revoked = RevokedCertificate { digest: [1; 8], expires: TimestampMs(1), any_name: false };
     let removed = Principal { revoked_certificates: vec![revoked], ..Principal::default() };
     for caller in ["app", "team"] {
         needs_administrator(group.set_as(caller, "team", None));

@@ -13,13 +13,10 @@ use uuid::Uuid;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::{
-    certificate::Certificate,
+    certificate::{BACKDATED_S, Certificate},
     identity::Identity,
     trust::{Trust, Usage},
 };
-
-/// Clocks differ, so a new certificate is backdated by this much.
-const BACKDATED: Duration = Duration::minutes(10);
 
 /// A certificate or a key can't be made.
 #[derive(Debug, thiserror::Error)]
@@ -162,7 +159,7 @@ fn named(name: &str, days: u32) -> Result<CertificateParams, AuthorityError> {
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, name);
     let now = OffsetDateTime::now_utc();
-    params.not_before = now - BACKDATED;
+    params.not_before = now - Duration::seconds(BACKDATED_S);
     params.not_after = now + Duration::days(i64::from(days));
     Ok(params)
 }

@@ -14,6 +14,9 @@ use crate::{
     presented::{CertificateId, Validity, clamped},
 };
 
+/// Clocks differ, so a cluster's authority backdates a new certificate by this many seconds.
+pub(crate) const BACKDATED_S: i64 = 600;
+
 /// The fields of a certificate that Quorate uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Certificate {
@@ -114,6 +117,13 @@ impl Certificate {
     #[must_use]
     pub fn validity(&self) -> Validity {
         Validity { not_before: clamped(self.not_before), not_after: self.id.not_after }
+    }
+
+    /// When it was issued, in Unix seconds. Of another authority's certificate, only the start of its validity is known.
+    #[must_use]
+    pub fn issued(&self) -> u64 {
+        let backdated = if self.identity.is_some() { BACKDATED_S } else { 0 };
+        clamped(self.not_before.saturating_add(backdated))
     }
 
     /// For how long it is still valid; `None`: it has expired.

@@ -25,6 +25,30 @@ pub struct CertificateId {
     pub not_after: u64,
 }
 
+/// How long a cutoff is remembered. It has to outlast the certificates that it stands for.
+const CUTOFF_KEPT_S: u64 = 3650 * 86_400;
+
+impl CertificateId {
+    /// A *cutoff*: the id that stands for all certificates of one principal that were issued up to this Unix second. It
+    /// is stored, copied and archived like any revoked id.
+    #[must_use]
+    pub fn issued_until(second: u64) -> Self {
+        Self { digest: [0; 8], not_after: second + CUTOFF_KEPT_S }
+    }
+
+    /// The inverse of [`Self::issued_until`]. `None` for the id of a single certificate.
+    #[must_use]
+    pub fn cutoff(self) -> Option<u64> {
+        self.not_after.checked_sub(CUTOFF_KEPT_S).filter(|_| self.digest == [0; 8])
+    }
+
+    /// Whether it is a cutoff that includes a certificate which was issued in this Unix second.
+    #[must_use]
+    pub fn cuts_off(self, issued: u64) -> bool {
+        self.cutoff().is_some_and(|second| issued <= second)
+    }
+}
+
 /// The text is not a [`CertificateId`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
@@ -79,7 +103,7 @@ impl Validity {
 }
 
 /// A certificate that a client has presented. A gateway passes its text form on to the nodes: the id and
-/// the three other dates, separated by spaces.
+/// the four other dates, separated by spaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Presented {
     pub id: CertificateId,
@@ -87,6 +111,8 @@ pub struct Presented {
     pub not_before: u64,
     /// Of the authority above it that expires first.
     pub issuer: Validity,
+    /// In Unix seconds. It is after `not_before` if the certificate is known to be backdated.
+    pub issued: u64,
 }
 
 impl Presented {
@@ -109,8 +135,8 @@ impl Presented {
 
 impl fmt::Display for Presented {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { id, not_before, issuer } = self;
-        write!(f, "{id} {not_before} {} {}", issuer.not_before, issuer.not_after)
+        let Self { id, not_before, issuer, issued } = self;
+        write!(f, "{id} {not_before} {} {} {issued}", issuer.not_before, issuer.not_after)
     }
 }
 
@@ -123,8 +149,9 @@ impl FromStr for Presented {
         let mut date = || words.next().and_then(seconds).ok_or(InvalidId);
         let not_before = date()?;
         let issuer = Validity { not_before: date()?, not_after: date()? };
-        // A later release may add words.
-        Ok(Self { id, not_before, issuer })
+        // The previous release sends no time of issue, and a later one may add words.
+        let issued = words.next().map_or(Some(not_before), seconds).ok_or(InvalidId)?;
+        Ok(Self { id, not_before, issuer, issued })
     }
 }
 
@@ -137,14 +164,14 @@ mod tests {
     fn presented(days: u64, issuer_days: u64) -> Presented {
         let id = CertificateId { digest: [0, 1, 2, 3, 4, 5, 6, 0xff], not_after: days * DAY };
         let issuer = Validity { not_before: 0, not_after: issuer_days * DAY };
-        Presented { id, not_before: 0, issuer }
+        Presented { id, not_before: 0, issuer, issued: 600 }
     }
 
     #[test]
     fn the_text_reads_back_and_no_damage_to_it_is_a_panic() {
         let original = presented(365, 3650);
         let text = original.to_string();
-        assert_eq!(text, "00010203040506ff-31536000 0 0 315360000");
+        assert_eq!(text, "00010203040506ff-31536000 0 0 315360000 600");
         assert_eq!(text.parse(), Ok(original));
         for at in 0..text.len() {
             for wrong in ["", "+", "-", " ", "g", "\u{e9}", "9999999999999999999"] {
@@ -160,6 +187,13 @@ mod tests {
         {
             assert_eq!(wrong.parse::<CertificateId>(), Err(InvalidId), "{wrong}");
         }
+    }
+
+    #[test]
+    fn a_cutoff_includes_its_own_second_and_no_later_one() {
+        let cutoff: CertificateId = CertificateId::issued_until(DAY).to_string().parse().unwrap();
+        assert_eq!([0, DAY, DAY + 1].map(|issued| cutoff.cuts_off(issued)), [true, true, false]);
+        assert!(!presented(36_500, 3650).id.cuts_off(0));
     }
 
     #[test]

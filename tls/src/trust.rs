@@ -53,7 +53,12 @@ impl Accepted {
     #[must_use]
     pub fn presented(&self) -> Presented {
         let not_before = self.certificate.validity().not_before;
-        Presented { id: self.certificate.id, not_before, issuer: self.issuer }
+        Presented {
+            id: self.certificate.id,
+            not_before,
+            issuer: self.issuer,
+            issued: self.certificate.issued(),
+        }
     }
 }
 

@@ -32,6 +32,8 @@ const SET_ACCESS_DELEGATE: u8 = 42;
 const SET_ACCESS_SAFEGUARDS: u8 = 62;
 /// [`SET_ACCESS_SAFEGUARDS`], with sponsors, logins, the action `own`, and prefixes that end with '-' or '_'.
 const SET_ACCESS_SERVICE: u8 = 73;
+/// [`SET_ACCESS_SERVICE`], with certificates that are revoked under any name.
+const SET_ACCESS_ANY_NAME: u8 = 88;
 
 /// A change of the table of principals.
 ///
@@ -69,11 +71,14 @@ impl AccessChange {
         (SET_ACCESS_DELEGATE, FormatLevel::V0_8),
         (SET_ACCESS_SAFEGUARDS, FormatLevel::V0_9),
         (SET_ACCESS_SERVICE, FormatLevel::V0_10),
+        (SET_ACCESS_ANY_NAME, FormatLevel::V0_11),
     ];
 
     fn kind(&self) -> u8 {
         let mut principals = self.changes.iter().filter_map(|(_, new)| new.as_ref());
-        if principals.clone().any(Principal::needs_service) {
+        if principals.clone().any(Principal::revokes_any_name) {
+            SET_ACCESS_ANY_NAME
+        } else if principals.clone().any(Principal::needs_service) {
             SET_ACCESS_SERVICE
         } else if principals.clone().any(Principal::needs_safeguards) {
             SET_ACCESS_SAFEGUARDS

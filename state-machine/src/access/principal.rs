@@ -56,6 +56,8 @@ pub struct RevokedCertificate {
     pub digest: [u8; 8],
     /// The end of its validity.
     pub expires: TimestampMs,
+    /// It is refused whichever principal it names. Only an administrator may revoke one in that way.
+    pub any_name: bool,
 }
 
 /// A principal's limits. `None`: unlimited.
@@ -268,6 +270,11 @@ impl Principal {
     pub(super) fn has_credential_history(&self) -> bool {
         !self.revoked_certificates.is_empty()
             || self.tokens.iter().any(|token| token.issued.is_some())
+    }
+
+    /// Whether it needs format level 16.
+    pub(super) fn revokes_any_name(&self) -> bool {
+        self.revoked_certificates.iter().any(|certificate| certificate.any_name)
     }
 
     /// Whether it needs format level 14.

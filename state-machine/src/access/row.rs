@@ -37,6 +37,9 @@ const FORM_SERVICE: u8 = 7;
 /// Like [`FORM_SERVICE`], with logins.
 const FORM_LOGINS: u8 = 8;
 
+/// Like [`FORM_LOGINS`], with a certificate that is revoked under any name.
+const FORM_ANY_NAME: u8 = 9;
+
 /// The label of a token, which is empty unless it is a login.
 fn label(token: &Token) -> &str {
     token.login.as_deref().unwrap_or_default()
@@ -90,6 +93,9 @@ impl Principal {
 
     /// The form that it requires, if the first two don't suffice.
     fn later_form(&self) -> Option<u8> {
+        if self.revokes_any_name() {
+            return Some(FORM_ANY_NAME);
+        }
         if self.logins().next().is_some() {
             return Some(FORM_LOGINS);
         }
@@ -121,6 +127,7 @@ impl Principal {
             + if form >= Some(FORM_CREDENTIALS) { self.credential_history_len() } else { 0 }
             + if form >= Some(FORM_SERVICE) { 1 + self.sponsor_name().len() } else { 0 }
             + if form >= Some(FORM_LOGINS) { self.labels_len() } else { 0 }
+            + if form >= Some(FORM_ANY_NAME) { self.revoked_certificates.len() } else { 0 }
     }
 
     fn labels_len(&self) -> usize {
@@ -173,6 +180,9 @@ impl Principal {
                 out.extend_from_slice(label.as_bytes());
             }
         }
+        if form >= FORM_ANY_NAME {
+            out.extend(self.revoked_certificates.iter().map(|it| u8::from(it.any_name)));
+        }
         crate::codec::put_option(out, self.quotas.appends_per_s);
         crate::codec::put_option(out, self.quotas.bytes_per_s);
         if form >= FORM_REPLICATE {
@@ -186,7 +196,7 @@ impl Principal {
     /// Reads a principal and leaves `input` after it.
     pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         let form = match input.u8()? {
-            known @ FORM..=FORM_LOGINS => known,
+            known @ FORM..=FORM_ANY_NAME => known,
             _ => return Err(Malformed("a format version this build does not know")),
         };
         let mut this = Self::default();
@@ -225,7 +235,11 @@ impl Principal {
             for _ in 0..input.u8()? {
                 let digest = input.array()?;
                 let expires = TimestampMs(input.u64()?);
-                this.revoked_certificates.push(RevokedCertificate { digest, expires });
+                this.revoked_certificates.push(RevokedCertificate {
+                    digest,
+                    expires,
+                    any_name: false,
+                });
             }
         }
         if form >= FORM_SERVICE {
@@ -236,6 +250,11 @@ impl Principal {
         if form >= FORM_LOGINS {
             for token in &mut this.tokens {
                 token.login = read_label(input)?;
+            }
+        }
+        if form >= FORM_ANY_NAME {
+            for certificate in &mut this.revoked_certificates {
+                certificate.any_name = input.flag()?;
             }
         }
         this.quotas.appends_per_s = input.option()?;

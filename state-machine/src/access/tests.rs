@@ -167,7 +167,7 @@ proptest! {
             issued: issued.map(TimestampMs),
             login: login.map(Into::into),
         };
-        let certificate = |(digest, expires)| RevokedCertificate { digest, expires: TimestampMs(expires) };
+        let certificate = |(digest, expires)| RevokedCertificate { digest, expires: TimestampMs(expires), any_name: expires % 4 == 0 };
         let principal = Principal {
             rules: rules.collect(),
             tokens: tokens.into_iter().map(token).collect(),

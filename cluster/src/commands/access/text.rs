@@ -105,6 +105,11 @@ pub fn details(principal: &Principal, issuers: &[Issuer], now_ms: u64) -> String
         text += &format!("  login  {}{until}{remark}\n", LoginText::of(login, issuers));
     }
     for id in &principal.revoked_certificates {
+        if let Some(second) = id.parse().ok().and_then(CertificateId::cutoff) {
+            let removed = units::timestamp(second * 1000);
+            text += &format!("  revoked all certificates from before its removal at {removed}\n");
+            continue;
+        }
         let end = id.parse::<CertificateId>().map(|id| units::timestamp(id.not_after * 1000));
         let end = end.map(|end| format!(", issued until {end}")).unwrap_or_default();
         text += &format!("  revoked certificate {id}{end}\n");

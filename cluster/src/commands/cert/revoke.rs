@@ -44,7 +44,7 @@ pub async fn run(
     let is_node = principal == NODES_PRINCIPAL;
     let is_name_certain = is_node || args.file.is_some() || args.force;
     let edit = |table: &GetAccessResponse| {
-        // A revocation counts only under the certificate's own name, so a typing error would leave it valid.
+        // Only an administrator's revocation counts under any name, so a typing error could leave the certificate valid.
         if !is_name_certain && table.principals.iter().all(|known| known.name != *principal) {
             let what = format!("no principal is named {principal:?}; nothing was revoked");
             return Err(Failure::refused(what).advise(
@@ -53,7 +53,9 @@ pub async fn run(
         }
         let is_open = !table.enforced && table.administrators.is_empty();
         let remark = if is_node { Some(NODE_REMARK) } else { is_open.then_some(OPEN_REMARK) };
-        Ok((RevokedCertificate::request(std::slice::from_ref(&certificate)), remark))
+        let mut request = RevokedCertificate::request(std::slice::from_ref(&certificate));
+        request.revoke_certificates[0].any_name = !is_name_certain;
+        Ok((request, remark))
     };
     let (done, remark) = Access::new(global)?.update(None, edit).await?;
     if let Some(remark) = remark {

@@ -144,7 +144,20 @@ impl Answer {
             Self::Principals { cluster_id, principals } => {
                 let id = certificate.id.to_string();
                 let issued_for = certificate.identity.as_ref().map(Identity::cluster);
-                if principals.iter().any(|principal| principal.revoked_certificates.contains(&id)) {
+                let own = principals
+                    .iter()
+                    .filter(|it| Some(it.name.as_str()) == certificate.principal());
+                let is_cut_off =
+                    own.flat_map(|principal| &principal.revoked_certificates).any(|revoked| {
+                        revoked
+                            .parse::<CertificateId>()
+                            .is_ok_and(|it| it.cuts_off(certificate.issued()))
+                    });
+                if is_cut_off
+                    || principals
+                        .iter()
+                        .any(|principal| principal.revoked_certificates.contains(&id))
+                {
                     Standing::Revoked("revoked in the cluster".to_owned())
                 } else if let Some(other) =
                     issued_for.filter(|id| id.as_bytes()[..] != cluster_id[..])

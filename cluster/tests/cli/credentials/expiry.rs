@@ -130,7 +130,12 @@ fn the_issuer_of_a_gateways_client_is_announced_until_the_certificate_is_revoked
     let present = || {
         block_on(async {
             let builder = gateway.builder(&cluster).acting_for("billing");
-            let builder = builder.acting_for_certificate(Presented { id, not_before: now, issuer });
+            let builder = builder.acting_for_certificate(Presented {
+                id,
+                not_before: now,
+                issuer,
+                issued: now,
+            });
             builder.build().expect("valid files").who_am_i().await.expect("it is valid");
         });
     };

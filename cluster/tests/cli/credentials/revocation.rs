@@ -56,13 +56,15 @@ fn a_revoked_certificate_is_refused_on_open_streams_and_a_renewed_one_takes_over
 fn a_revocation_outlasts_its_principal_a_split_and_a_restart() {
     let mut cluster = with_billing(1);
     let lost = Certificate::issue(&cluster, "lost", "billing");
-    let kept = Certificate::issue(&cluster, "kept", "billing");
-    assert!(lost.works_at(&cluster));
+    let earlier = Certificate::issue(&cluster, "earlier", "billing");
+    assert!(lost.works_at(&cluster) && earlier.works_at(&cluster));
     run(&cluster, &format!("cert revoke {}\naccess revoke billing", lost.name()));
+    let kept = Certificate::issue(&cluster, "kept", "billing");
     assert!(cluster.fails(&["access", "token", "billing"], 1).contains("no principal is named"));
     run(&cluster, "group split --until 2\naccess add billing --allow read:l");
     cluster.restart_in(Vec::new());
-    assert!(kept.works_at(&cluster) && !lost.works_at(&cluster));
+    assert!(kept.works_at(&cluster) && !lost.works_at(&cluster) && !earlier.works_at(&cluster));
+    cluster.fails(&["cert", "renew", &earlier.name()], 1);
 
     // A token doesn't make up for it.
     run(&cluster, &format!("access token billing --save {}", path(&cluster, "token")));
@@ -86,11 +88,17 @@ fn nobody_revokes_the_certificate_in_use_or_that_of_a_stronger_principal() {
     run(&cluster, "access add clerk --allow access");
     let clerk = Certificate::issue(&cluster, "clerk", "clerk");
     assert_eq!(clerk.quorate(&cluster, &["cert", "revoke", &root]).status.code(), Some(1));
-    // A revocation counts only for the principal that the certificate names.
+    // Unless it is an administrator's, a revocation counts only for the principal that the certificate names.
     let id = cluster.json(&["cert", "show", &root])[0]["id"].take();
     let args = ["cert", "revoke", "--principal", "nobody", "--id", id.as_str().expect("an id")];
     assert!(cluster.fails(&args, 1).contains("no principal is named \"nobody\""));
     assert!(clerk.quorate(&cluster, &[&args[..], &["--force"]].concat()).status.success());
+    let as_clerk = [&args[..3], &["clerk"], &args[4..]].concat();
+    assert!(clerk.quorate(&cluster, &as_clerk).status.success());
+    let misnamed = Certificate::issue(&cluster, "misnamed", "billing");
+    assert!(misnamed.works_at(&cluster));
+    cluster.ok(&["cert", "revoke", "--principal", "clerk", "--id", &misnamed.id]);
+    assert!(!misnamed.works_at(&cluster));
 
     let second = Certificate::issue(&cluster, "second", "root");
     cluster.ok(&["log", "list"]);

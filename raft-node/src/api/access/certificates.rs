@@ -2,7 +2,7 @@
 
 use quorate_proto::{admin::v1::Alarm, v1::ErrorKind};
 use quorate_state_machine::access::PrincipalName;
-use quorate_tls::{material::date, presented::CertificateId};
+use quorate_tls::material::date;
 
 use super::{
     Access, ApiError, Caller, Context, Credentials, Table,
@@ -12,10 +12,6 @@ use crate::{
     alarms::credentials::{self, Credential, Expiring},
     connections::secure::ClientCertificate,
 };
-
-fn revoked(principal: &PrincipalName, id: CertificateId) -> String {
-    format!("the certificate {id} of {principal} was revoked")
-}
 
 impl Access {
     /// Checks the certificate of a call's connection, also if the call has a token.
@@ -29,9 +25,8 @@ impl Access {
         let certificate = peer.client_certificate().filter(|_| !credentials.is_node(table));
         let Some(ClientCertificate { principal, presented }) = certificate else { return Ok(()) };
         let activity = peer.activity();
-        if table.is_revoked(principal, presented.id) {
+        if let Some(why) = table.refusal(principal, presented) {
             peer.close_soon();
-            let why = revoked(principal, presented.id);
             // A connection from before the revocation may be of a program that has a new certificate by now.
             return Err(match activity.first_call_ms.get() {
                 Some(_) => ApiError::of(ErrorKind::Unavailable, format!("{why}; connect again")),
@@ -62,8 +57,8 @@ impl Access {
     ) -> Result<(), ApiError> {
         let Some(presented) = credentials.acting_for_certificate()? else { return Ok(()) };
         let id = presented.id;
-        if table.is_revoked(principal, id) {
-            return Err(ApiError::of(ErrorKind::NotAuthenticated, revoked(principal, id)));
+        if let Some(why) = table.refusal(principal, &presented) {
+            return Err(ApiError::of(ErrorKind::NotAuthenticated, why));
         }
         let now_ms = self.clock.wall_ms();
         let is_refused = id.not_after < now_ms / 1000;

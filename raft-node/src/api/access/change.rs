@@ -8,7 +8,7 @@ use quorate_proto::{
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{
-    access::{Principal, PrincipalName, PrincipalRow, Quotas, Token, Violation},
+    access::{Action, Principal, PrincipalName, PrincipalRow, Quotas, Token, Violation},
     command::AccessChange,
     limits::{MAX_RULES, MAX_TOKENS},
     planted,
@@ -217,7 +217,7 @@ impl Admin {
             return Err(ApiError::not_leader(group.leader(), Effect::None));
         }
         context.await_writable(group.id, deadline).await?;
-        let revocations = revocation::parse(&request.revoke_certificates)?;
+        let mut revocations = revocation::parse(&request.revoke_certificates)?;
         let certificates_revoked = !revocations.is_empty();
         let table = context.access.table(context)?;
         let set = request.set.iter().map(|wire| {
@@ -258,10 +258,15 @@ impl Admin {
         }
         let configured = &context.access.settings.administrators;
         let now_ms = context.access.clock.wall_ms();
+        // Any other caller could revoke the certificate of a principal that has more permissions.
+        if !context.access.may(context, &caller, Action::Admin, None)? {
+            revocations.iter_mut().for_each(|revocation| revocation.any_name = false);
+        }
+        revocation::check_caller_remains(&table, &caller, &revocations)?;
+        revocations.extend(revocation::of_predecessors(context, &table, &changes)?);
         let rows = revocation::rows(&table, &changes, &revocations, now_ms)?;
         check_giver((&table, configured), &caller, &rows, enforced)?;
         let changes = with_sponsors(&table, &caller, &rows, changes)?;
-        revocation::check_caller_remains(&table, &caller, &revocations)?;
         nodes::check(context, &self.peers.options().dialer, &table, &caller, &revocations).await?;
         let origin = request.origin.as_ref();
         origin.map_or(Ok(()), |origin| check_origin(&table, &caller, origin))?;
@@ -308,6 +313,11 @@ impl Admin {
             return Err(error);
         }
         let unconfirmed_nodes = self.spread_to_members(revision, deadline, has_spare_time).await;
+        // Certificates are dated in seconds, and one that is issued after this call must be later than the removal.
+        if !request.remove.is_empty() && self.peers.options().dialer.is_secure() {
+            let left_ms = (now_ms / 1000 * 1000 + 1000).saturating_sub(context.access.wall_ms());
+            runtime::sleep(Duration::from_millis(left_ms.min(1000)).min(deadline.left() / 2)).await;
+        }
         Ok(wire::ChangeAccessResponse {
             revision: revision.0,
             unconfirmed_nodes,

@@ -166,13 +166,14 @@ async fn step(context: &Context, dialer: &Dialer, request: &Request) -> Result<b
     let changes = vec![(request.principal.clone(), Some(new))];
     let by = format!("quorate-node --grant-admin on node {}", context.node_id);
     let by = audit::Author::named(&by);
+    let cutoffs = revocation::of_predecessors(context, &table, &changes)?;
     let change = AccessChange {
         expected: table.revision,
         revision: None,
         enforced: table.enforced,
         node_secret: rand::random(),
-        audit: Some(audit::record(by, None, &table, &changes, &[], table.enforced, now_ms)?),
-        changes: revocation::rows(&table, &changes, &[], now_ms)?,
+        audit: Some(audit::record(by, None, &table, &changes, &cutoffs, table.enforced, now_ms)?),
+        changes: revocation::rows(&table, &changes, &cutoffs, now_ms)?,
     };
     let command = Authorized { command: change.into(), answer: Some, line: None };
     context.execute(GroupId(0), command, Deadline::within(CHANGE)).await?;

@@ -6,12 +6,13 @@
 use quorate_proto::admin::v1 as wire;
 use quorate_state_machine::{
     access::{Principal, PrincipalName, PrincipalRow as Row, RevokedCertificate},
+    level::FormatLevel,
     limits::MAX_REVOKED_CERTIFICATES,
     types::TimestampMs,
 };
 use quorate_tls::presented::CertificateId;
 
-use super::{ApiError, Caller, Table};
+use super::{ApiError, Caller, Context, Table};
 
 /// How long a revocation outlasts its certificate, for nodes whose clocks are behind.
 const KEPT_AFTER_EXPIRY_MS: u64 = 7 * 86_400_000;
@@ -23,10 +24,16 @@ const MAX_AT_A_TIME: usize = 256;
 pub(super) struct Revocation {
     pub principal: PrincipalName,
     pub id: CertificateId,
+    /// It is revoked whichever principal it names.
+    pub any_name: bool,
 }
 
 pub(super) fn stored(id: CertificateId) -> RevokedCertificate {
-    RevokedCertificate { digest: id.digest, expires: TimestampMs(id.not_after * 1000) }
+    RevokedCertificate {
+        digest: id.digest,
+        expires: TimestampMs(id.not_after * 1000),
+        any_name: false,
+    }
 }
 
 pub(super) fn id_of(revoked: &RevokedCertificate) -> CertificateId {
@@ -41,7 +48,8 @@ pub(super) fn parse(wanted: &[wire::CertificateRevocation]) -> Result<Vec<Revoca
     let parse = |wanted: &wire::CertificateRevocation| {
         let id = wanted.id.parse::<CertificateId>();
         let id = id.map_err(|why| ApiError::invalid(why.to_string()))?;
-        Ok(Revocation { principal: PrincipalName::new(&wanted.principal)?, id })
+        let any_name = wanted.any_name && id.cutoff().is_none();
+        Ok(Revocation { principal: PrincipalName::new(&wanted.principal)?, id, any_name })
     };
     wanted.iter().map(parse).collect()
 }
@@ -56,13 +64,42 @@ pub(super) fn check_caller_remains(
     let Some(own) = caller.certificate.filter(|_| !revocations.is_empty()) else { return Ok(()) };
     // Another administrator may have revoked it since this call was authorized.
     let was_revoked = caller.principal.as_ref().is_some_and(|name| table.is_revoked(name, own));
-    if was_revoked || revocations.iter().any(|revocation| revocation.id == own) {
+    let may_include_own = |revocation: &Revocation| {
+        let is_callers = caller.known_as() == Some(revocation.principal.as_str());
+        revocation.id == own || is_callers && revocation.id.cutoff().is_some()
+    };
+    if was_revoked || revocations.iter().any(may_include_own) {
         return Err(ApiError::invalid(format!(
             "you would lock yourself out: this call presents the certificate {own}. Nothing was \
              revoked. Get a new certificate first, and repeat the call with that one"
         )));
     }
     Ok(())
+}
+
+/// The cutoffs for the principals that get rules under the name of a removed one. Certificates name only the principal,
+/// so those of the removed one would work again. At the floor, nodes of the previous release would ignore a cutoff.
+pub(super) fn of_predecessors(
+    context: &Context,
+    table: &Table,
+    changes: &[Row],
+) -> Result<Vec<Revocation>, ApiError> {
+    let has_rules =
+        |principal: Option<&Principal>| principal.is_some_and(|it| !it.rules.is_empty());
+    let mut cutoffs = Vec::new();
+    if context.replicas.first().group().state().level() < FormatLevel::V0_11 {
+        return Ok(cutoffs);
+    }
+    for (name, new) in changes {
+        if has_rules(new.as_ref())
+            && !has_rules(table.principals.get(name))
+            && let Some(removed_ms) = context.access.removed_ms(context, name)?
+        {
+            let id = CertificateId::issued_until(removed_ms / 1000);
+            cutoffs.push(Revocation { principal: name.clone(), id, any_name: false });
+        }
+    }
+    Ok(cutoffs)
 }
 
 /// The rows that these changes and revocations result in.
@@ -82,13 +119,17 @@ pub(super) fn rows(
         }
     }
     let issued = Some(TimestampMs(now_ms));
-    for (name, new) in &mut rows {
+    for (at, (name, new)) in rows.iter_mut().enumerate() {
         let old = table.principals.get(&*name);
         for token in new.iter_mut().flat_map(|new| &mut new.tokens) {
             let known = old.and_then(|old| old.tokens.iter().find(|it| it.hash == token.hash));
             token.issued = known.map_or(issued, |known| known.issued);
         }
-        let revoked = revoked_certificates(name, old, revocations, now_ms)?;
+        let mut revoked = revoked_certificates(name, old, revocations, now_ms)?;
+        // A removal leaves no row for its cutoffs, because the next principal of that name gets a later one.
+        if new.is_none() && at < changes.len() {
+            revoked.retain(|it| id_of(it).cutoff().is_none());
+        }
         if new.is_some() || !revoked.is_empty() {
             new.get_or_insert_default().revoked_certificates = revoked;
         }
@@ -105,8 +146,10 @@ fn revoked_certificates(
     let mut revoked = old.map(|old| old.revoked_certificates.clone()).unwrap_or_default();
     revoked.retain(|it| now_ms.saturating_sub(it.expires.0) < KEPT_AFTER_EXPIRY_MS);
     for revocation in revocations.iter().filter(|revocation| revocation.principal == *name) {
-        if !revoked.contains(&stored(revocation.id)) {
-            revoked.push(stored(revocation.id));
+        let any_name = revocation.any_name;
+        match revoked.iter_mut().find(|known| id_of(known) == revocation.id) {
+            Some(known) => known.any_name |= any_name,
+            None => revoked.push(RevokedCertificate { any_name, ..stored(revocation.id) }),
         }
     }
     if revoked.len() > MAX_REVOKED_CERTIFICATES {
@@ -138,7 +181,7 @@ mod tests {
     /// Of a certificate that expires on day 100.
     fn revocation(number: u8) -> Revocation {
         let id = CertificateId { digest: [number; 8], not_after: 100 * 86_400 };
-        Revocation { principal: name(), id }
+        Revocation { principal: name(), id, any_name: false }
     }
 
     fn with_tokens(hashes: &[u8]) -> Option<Principal> {
@@ -171,6 +214,17 @@ mod tests {
         let removed = change(table, &[(name(), None)], &[], 106).unwrap();
         assert!(removed.is_removed() && removed.revoked_certificates == revoked);
         assert_eq!(change(table, &[(name(), None)], &[], 107), None);
+    }
+
+    #[test]
+    fn a_cutoff_lasts_as_long_as_its_principal() {
+        let table = &mut Table::default();
+        let cutoff = Revocation { id: CertificateId::issued_until(1), ..revocation(0) };
+        let expected = [stored(cutoff.id)];
+        change(table, &[], &[cutoff], 1);
+        let added = change(table, &[(name(), with_tokens(&[7]))], &[], 500).unwrap();
+        assert_eq!(added.revoked_certificates, expected);
+        assert_eq!(change(table, &[(name(), None)], &[], 501), None);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! The principals of the cluster, as this node has applied them.
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     sync::{Arc, atomic::AtomicU64},
 };
 
@@ -12,7 +12,7 @@ use quorate_state_machine::{
     types::AccessRevision,
     view::ViewError,
 };
-use quorate_tls::presented::CertificateId;
+use quorate_tls::presented::{CertificateId, Presented};
 use sha2::{Digest, Sha256};
 use tonic::metadata::AsciiMetadataValue;
 
@@ -58,6 +58,8 @@ pub(super) struct Table {
     pub logins: HashMap<[u8; 32], Arc<KnownLogin>>,
     /// Whether any principal has a revoked certificate.
     pub has_revocations: bool,
+    /// The certificates that are refused whichever principal they name.
+    revoked_under_any_name: HashSet<CertificateId>,
 }
 
 impl Table {
@@ -91,6 +93,8 @@ impl Table {
                 this.tokens.insert(token.hash, known);
             }
             this.has_revocations |= !principal.revoked_certificates.is_empty();
+            let any_name = principal.revoked_certificates.iter().filter(|it| it.any_name);
+            this.revoked_under_any_name.extend(any_name.map(revocation::id_of));
             this.principals.insert(name, principal);
         }
         this.accounts = Accounts::of(&this.principals);
@@ -103,12 +107,27 @@ impl Table {
         self.principals.get(name).filter(|principal| !principal.is_removed())
     }
 
-    /// Whether this certificate of the principal is revoked.
+    fn revoked_ids(&self, name: &PrincipalName) -> impl Iterator<Item = CertificateId> {
+        let principal = self.has_revocations.then(|| self.principals.get(name)).flatten();
+        principal.into_iter().flat_map(|it| &it.revoked_certificates).map(revocation::id_of)
+    }
+
+    /// Whether the principal's certificate with this id is revoked.
     pub(super) fn is_revoked(&self, name: &PrincipalName, id: CertificateId) -> bool {
-        let has_it = |principal: &Principal| {
-            principal.revoked_certificates.contains(&revocation::stored(id))
-        };
-        self.has_revocations && self.principals.get(name).is_some_and(has_it)
+        self.revoked_ids(name).any(|revoked| revoked == id)
+            || self.revoked_under_any_name.contains(&id)
+    }
+
+    /// Why this certificate of the principal is refused.
+    pub(super) fn refusal(&self, name: &PrincipalName, certificate: &Presented) -> Option<String> {
+        let id = certificate.id;
+        if self.is_revoked(name, id) {
+            return Some(format!("the certificate {id} of {name} was revoked"));
+        }
+        let is_cut_off = self.revoked_ids(name).any(|revoked| revoked.cuts_off(certificate.issued));
+        is_cut_off.then(|| {
+            format!("the certificate {id} was revoked together with an earlier principal {name}")
+        })
     }
 
     /// The principal that has the token or login with this hash.

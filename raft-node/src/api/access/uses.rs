@@ -283,7 +283,7 @@ mod tests {
         let day = 86_400;
         let id = CertificateId { digest: [1; 8], not_after: 351 * day };
         let issuer = Validity { not_before: 0, not_after: 365 * day };
-        let certificate = Presented { id, not_before: 350 * day, issuer };
+        let certificate = Presented { id, not_before: 350 * day, issuer, issued: 350 * day };
         let uses = Uses::default();
         uses.note(Use::of_certificate(&name(), &certificate, 350 * DAY_MS));
         let first = |now_ms| uses.expiring(now_ms, |_| false).remove(0);

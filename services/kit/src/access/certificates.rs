@@ -47,6 +47,7 @@ impl RevokedCertificate {
         let wire = |it: &Self| CertificateRevocation {
             principal: it.principal.clone(),
             id: it.id.clone(),
+            any_name: false,
         };
         ChangeAccessRequest {
             revoke_certificates: all.iter().map(wire).collect(),
@@ -70,8 +71,13 @@ pub(super) fn missing(
         }
         let ours = target.table.principals.iter().find(|ours| ours.name == theirs.name);
         let known = ours.map(|ours| ours.revoked_certificates.as_slice()).unwrap_or_default();
-        let new =
-            RevokedCertificate::unexpired(theirs, now_ms).filter(|it| !known.contains(&it.id));
+        // A cutoff would also cover the certificates of a principal that merely has the same name.
+        let past = target.history.principals.get(&theirs.name);
+        let is_namesake = ours.is_some() && past.is_none_or(|past| past.last_copy.is_none());
+        let is_cutoff =
+            |id: &str| id.parse::<CertificateId>().is_ok_and(|id| id.cutoff().is_some());
+        let new = RevokedCertificate::unexpired(theirs, now_ms)
+            .filter(|it| !(known.contains(&it.id) || is_namesake && is_cutoff(&it.id)));
         for (count, certificate) in (known.len()..).zip(new) {
             if count < MAX_REVOKED {
                 missing.push(certificate);

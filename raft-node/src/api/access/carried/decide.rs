@@ -102,6 +102,10 @@ impl Sites<'_> {
         let mut certificates = revoked.certificates.clone();
         certificates
             .retain(|id| id.not_after > self.now_ms / 1000 && !self.table.is_revoked(name, *id));
+        // A cutoff also covers certificates that this site has issued for a principal of its own.
+        let is_shared = is_copy || self.take_turns && !is_operator;
+        certificates
+            .retain(|id| id.cutoff().is_none_or(|at| is_shared && at <= self.now_ms / 1000));
         let changes = new.as_ref() != Some(old) || !certificates.is_empty();
         changes.then_some(Decision { new, certificates })
     }

@@ -64,6 +64,8 @@ pub(super) struct Past {
     held: BTreeMap<Item, Held>,
     /// What it has got again is not among these.
     pub lost: BTreeMap<Item, Lost>,
+    /// When a principal of this name was last removed.
+    pub removed_ms: Option<u64>,
 }
 
 #[derive(Debug, Default)]
@@ -80,6 +82,7 @@ pub(super) struct History {
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Record {
+    time_ms: u64,
     changes: Vec<Change>,
     origin: Option<Origin>,
     carried_by_link: Option<String>,
@@ -166,6 +169,9 @@ impl History {
             for (item, expires_ms) in change.before.iter().flat_map(Described::items) {
                 let held = Held { provenance: Provenance::Forgotten, expires_ms };
                 past.held.entry(item).or_insert(held);
+            }
+            if change.after.removed {
+                past.removed_ms = Some(record.time_ms);
             }
             let mut earlier = std::mem::take(&mut past.held);
             for (item, expires_ms) in change.after.items() {

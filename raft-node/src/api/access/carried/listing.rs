@@ -137,6 +137,7 @@ impl Revoked {
         let certificate = |id: &String| CertificateRevocation {
             principal: wire.principal.clone(),
             id: id.clone(),
+            any_name: false,
         };
         let certificates: Vec<_> = wire.certificates.iter().map(certificate).collect();
         let rules = wire.remaining_rules.iter().map(service::rule);

@@ -117,6 +117,17 @@ impl Access {
         })
     }
 
+    /// When a principal of this name was last removed, as far as the audit log goes back.
+    pub(super) fn removed_ms(
+        &self,
+        context: &Context,
+        name: &PrincipalName,
+    ) -> Result<Option<u64>, ApiError> {
+        self.with_history(context, |history| {
+            Ok(history.principals.get(name.as_str()).and_then(|past| past.removed_ms))
+        })
+    }
+
     /// The revocations for the peer of `link`. `links` are all of this site's.
     pub(in crate::api) fn list_revocations(
         &self,
@@ -257,7 +268,7 @@ impl Report {
         let mut certificates = Vec::new();
         let mut refusal = None;
         for (name, decision) in decisions {
-            let revoke = |id| Revocation { principal: name.clone(), id };
+            let revoke = |id| Revocation { principal: name.clone(), id, any_name: false };
             let revoked: Vec<_> = decision.certificates.into_iter().map(revoke).collect();
             match revocation::rows(table, &[], &revoked, now_ms) {
                 Ok(_) => certificates.extend(revoked),

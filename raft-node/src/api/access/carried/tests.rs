@@ -273,6 +273,21 @@ fn an_administrator_always_keeps_its_rules_and_credentials() {
 }
 
 #[test]
+fn a_cutoff_reaches_only_a_copy_and_only_once_its_time_has_come() {
+    let (mut source, mut mirror) = linked("read:orders/*");
+    source.set("namesake", "read:orders/*");
+    mirror.set("namesake", "read:orders/*");
+    let [past, future] =
+        [0, 1].map(|second| revocation::stored(CertificateId::issued_until(second)));
+    for who in ["app", "namesake"] {
+        source.table.principals.get_mut(who).unwrap().revoked_certificates = vec![past, future];
+    }
+    mirror.carry(&source);
+    assert_eq!(mirror.get("app").unwrap().revoked_certificates, [past]);
+    mirror.has("namesake", "read:orders/*");
+}
+
+#[test]
 fn a_removed_principal_keeps_its_limits() {
     let (mut source, mut mirror) = linked("");
     let mut limited = principal("create:orders/* token:1");
