@@ -130,7 +130,7 @@ fn records_staged_offline_arrive_once_and_in_order() {
 
     cluster.ok(&["log", "delete", "l", "--yes"]);
     assert_ends(stage(&cluster, &dir, &[], "new\n"), 3, "1 record undelivered");
-    assert_ends(stage(&cluster, &dir, &["--create"], ""), 1, "does not know this outbox");
+    assert_ends(stage(&cluster, &dir, &["--create"], ""), 1, "does not know what this outbox");
     assert_ends(stage(&cluster, &dir, &["--outbox-recover"], ""), 0, "delivered 1 record");
     assert_eq!(cluster.ok(&["read", "l"]), "new\n");
 }
