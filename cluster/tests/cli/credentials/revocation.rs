@@ -59,9 +59,9 @@ fn a_revocation_outlasts_its_principal_a_split_and_a_restart() {
     let earlier = Certificate::issue(&cluster, "earlier", "billing");
     assert!(lost.works_at(&cluster) && earlier.works_at(&cluster));
     run(&cluster, &format!("cert revoke {}\naccess revoke billing", lost.name()));
-    let kept = Certificate::issue(&cluster, "kept", "billing");
     assert!(cluster.fails(&["access", "token", "billing"], 1).contains("no principal is named"));
     run(&cluster, "group split --until 2\naccess add billing --allow read:l");
+    let kept = Certificate::issue(&cluster, "kept", "billing");
     cluster.restart_in(Vec::new());
     assert!(kept.works_at(&cluster) && !lost.works_at(&cluster) && !earlier.works_at(&cluster));
     cluster.fails(&["cert", "renew", &earlier.name()], 1);

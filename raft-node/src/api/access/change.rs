@@ -313,9 +313,9 @@ impl Admin {
             return Err(error);
         }
         let unconfirmed_nodes = self.spread_to_members(revision, deadline, has_spare_time).await;
-        // Certificates are dated in seconds, and one that is issued after this call must be later than the removal.
-        if !request.remove.is_empty() && self.peers.options().dialer.is_secure() {
-            let left_ms = (now_ms / 1000 * 1000 + 1000).saturating_sub(context.access.wall_ms());
+        // Certificates are dated in seconds, and one that is issued after this call must be later than a cutoff.
+        if let Some(second) = revocations.iter().filter_map(|it| it.id.cutoff()).max() {
+            let left_ms = ((second + 1) * 1000).saturating_sub(context.access.wall_ms());
             runtime::sleep(Duration::from_millis(left_ms.min(1000)).min(deadline.left() / 2)).await;
         }
         Ok(wire::ChangeAccessResponse {
