@@ -436,8 +436,8 @@ func (MemberGoal_Kind) EnumDescriptor() ([]byte, []int) {
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// view, read, append, fence, trim, create, delete, configure, replicate, own, observe, operate, access, delegate, admin.
-	// `own` makes Kafka's groups ("kafka:GROUP") or transactional ids ("kafka-txn:ID") exclusive to the principals that
-	// have it for them. With "*" it covers all of them, and makes none exclusive.
+	// `own` on a log allows using its cursors, whoever owns them. On Kafka's groups ("kafka:GROUP") or transactional ids
+	// ("kafka-txn:ID"), it makes those exclusive to the principals that have it. With "*" it makes none exclusive.
 	// `view` shows records and cursors, and changes nothing; `read` includes it.
 	Actions []string `protobuf:"bytes,1,rep,name=actions,proto3" json:"actions,omitempty"`
 	// An exact name, a prefix that ends with '/', ':' or '.' and a '*' ("orders/*"), or "*". The actions
@@ -553,11 +553,11 @@ func (x *Token) GetExpiresMs() uint64 {
 // that of a zero byte, followed by the three fields with a space between them.
 type Login struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The issuer's URL, as in the claim `iss`.
+	// The `url` of an Issuer.
 	Issuer string `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	// The name of a claim, such as "sub".
+	// One of that issuer's `claims`, such as "sub" or "realm_access.roles".
 	Claim string `protobuf:"bytes,2,opt,name=claim,proto3" json:"claim,omitempty"`
-	// The claim has exactly this value, or is a list that contains it.
+	// The claim has exactly this value, or is a list that contains it. The claims `scope` and `scp` are lists of words.
 	Value         string `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -616,12 +616,15 @@ func (x *Login) GetValue() string {
 
 // An entry of a node's setting auth.issuers.
 type Issuer struct {
-	state    protoimpl.MessageState `protogen:"open.v1"`
-	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Url      string                 `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
-	Audience string                 `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The claim `iss` of its tokens. If the entry has an `instance`, "#" and that name follow.
+	Url      string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
+	Audience string `protobuf:"bytes,3,opt,name=audience,proto3" json:"audience,omitempty"`
 	// The claims that are looked up, in this order.
-	Claims        []string `protobuf:"bytes,4,rep,name=claims,proto3" json:"claims,omitempty"`
+	Claims []string `protobuf:"bytes,4,rep,name=claims,proto3" json:"claims,omitempty"`
+	// The claim that has the audience in a token without `aud`. Empty: such a token is refused.
+	AudienceClaim string `protobuf:"bytes,5,opt,name=audience_claim,json=audienceClaim,proto3" json:"audience_claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -682,6 +685,13 @@ func (x *Issuer) GetClaims() []string {
 		return x.Claims
 	}
 	return nil
+}
+
+func (x *Issuer) GetAudienceClaim() string {
+	if x != nil {
+		return x.AudienceClaim
+	}
+	return ""
 }
 
 // An identity with permissions.
@@ -821,8 +831,12 @@ type CertificateRevocation struct {
 	// The principal that the certificate names. It need not exist.
 	Principal string `protobuf:"bytes,1,opt,name=principal,proto3" json:"principal,omitempty"`
 	// The first 8 bytes of the SHA-256 of its tbsCertificate in hexadecimal, '-', and its notAfter in seconds since the
-	// Unix epoch. `quorate cert show` prints it.
-	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// Unix epoch. `quorate cert show` prints it. With 16 zeros, it stands for all of the principal's certificates that
+	// were issued at least 3650 days before that time. A principal that is added again gets such an id for its removal.
+	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	// The sender has not read `principal` from the certificate. If it is an administrator, this cluster then refuses the
+	// certificate whichever principal it names.
+	AnyName       bool `protobuf:"varint,3,opt,name=any_name,json=anyName,proto3" json:"any_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -869,6 +883,13 @@ func (x *CertificateRevocation) GetId() string {
 		return x.Id
 	}
 	return ""
+}
+
+func (x *CertificateRevocation) GetAnyName() bool {
+	if x != nil {
+		return x.AnyName
+	}
+	return false
 }
 
 type GetAccessRequest struct {
@@ -1636,8 +1657,8 @@ func (x *CallerQuotas) GetChargedTo() string {
 	return ""
 }
 
-// What the rules of all principals with the action `own` name, without "*". Empty unless the caller has `observe` or
-// `delegate`.
+// The groups and transactional ids that the rules of all principals with the action `own` name. Empty unless the caller
+// has `observe` or `delegate`.
 type ExclusiveNames struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Patterns      []string               `protobuf:"bytes,1,rep,name=patterns,proto3" json:"patterns,omitempty"`
@@ -8942,12 +8963,13 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x05Login\x12\x16\n" +
 	"\x06issuer\x18\x01 \x01(\tR\x06issuer\x12\x14\n" +
 	"\x05claim\x18\x02 \x01(\tR\x05claim\x12\x14\n" +
-	"\x05value\x18\x03 \x01(\tR\x05value\"b\n" +
+	"\x05value\x18\x03 \x01(\tR\x05value\"\x89\x01\n" +
 	"\x06Issuer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x1a\n" +
 	"\baudience\x18\x03 \x01(\tR\baudience\x12\x16\n" +
-	"\x06claims\x18\x04 \x03(\tR\x06claims\"\xe0\x03\n" +
+	"\x06claims\x18\x04 \x03(\tR\x06claims\x12%\n" +
+	"\x0eaudience_claim\x18\x05 \x01(\tR\raudienceClaim\"\xe0\x03\n" +
 	"\tPrincipal\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12,\n" +
 	"\x05rules\x18\x02 \x03(\v2\x16.quorate.admin.v1.RuleR\x05rules\x12/\n" +
@@ -8964,10 +8986,11 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\f_bytes_per_sB\x0f\n" +
 	"\r_stored_bytesB\n" +
 	"\n" +
-	"\b_sponsor\"E\n" +
+	"\b_sponsor\"`\n" +
 	"\x15CertificateRevocation\x12\x1c\n" +
 	"\tprincipal\x18\x01 \x01(\tR\tprincipal\x12\x0e\n" +
-	"\x02id\x18\x02 \x01(\tR\x02id\"&\n" +
+	"\x02id\x18\x02 \x01(\tR\x02id\x12\x19\n" +
+	"\bany_name\x18\x03 \x01(\bR\aanyName\"&\n" +
 	"\x10GetAccessRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\xca\x02\n" +
 	"\x11GetAccessResponse\x12\x1a\n" +

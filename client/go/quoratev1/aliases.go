@@ -32,6 +32,21 @@ const OnFull_ON_FULL_REFUSE_APPENDS = pb.OnFull_ON_FULL_REFUSE_APPENDS
 var OnFull_name = pb.OnFull_name
 var OnFull_value = pb.OnFull_value
 
+type LimitKind = pb.LimitKind
+
+const LimitKind_LIMIT_KIND_UNSPECIFIED = pb.LimitKind_LIMIT_KIND_UNSPECIFIED
+const LimitKind_LIMIT_KIND_MAX_AGE = pb.LimitKind_LIMIT_KIND_MAX_AGE
+const LimitKind_LIMIT_KIND_MAX_BYTES = pb.LimitKind_LIMIT_KIND_MAX_BYTES
+const LimitKind_LIMIT_KIND_MAX_RECORDS = pb.LimitKind_LIMIT_KIND_MAX_RECORDS
+const LimitKind_LIMIT_KIND_REFUSE_WHEN_FULL = pb.LimitKind_LIMIT_KIND_REFUSE_WHEN_FULL
+const LimitKind_LIMIT_KIND_DELETE_IDLE = pb.LimitKind_LIMIT_KIND_DELETE_IDLE
+const LimitKind_LIMIT_KIND_TRIM_ACKNOWLEDGED = pb.LimitKind_LIMIT_KIND_TRIM_ACKNOWLEDGED
+const LimitKind_LIMIT_KIND_KEEP_DELETIONS = pb.LimitKind_LIMIT_KIND_KEEP_DELETIONS
+const LimitKind_LIMIT_KIND_DEFAULT_TTL = pb.LimitKind_LIMIT_KIND_DEFAULT_TTL
+
+var LimitKind_name = pb.LimitKind_name
+var LimitKind_value = pb.LimitKind_value
+
 type CursorMode = pb.CursorMode
 
 const CursorMode_CURSOR_MODE_UNSPECIFIED = pb.CursorMode_CURSOR_MODE_UNSPECIFIED
@@ -211,6 +226,7 @@ type Ancestor = pb.Ancestor
 type Attributes = pb.Attributes
 type Attribute = pb.Attribute
 type Retention = pb.Retention
+type UnsetLimits = pb.UnsetLimits
 type ReadLevel = pb.ReadLevel
 type CreateLogRequest = pb.CreateLogRequest
 type CreateLogResponse = pb.CreateLogResponse

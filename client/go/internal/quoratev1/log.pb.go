@@ -210,6 +210,78 @@ func (OnFull) EnumDescriptor() ([]byte, []int) {
 	return file_quorate_v1_log_proto_rawDescGZIP(), []int{2}
 }
 
+// A limit of a log's retention, of a table or of a cursor's hold.
+type LimitKind int32
+
+const (
+	LimitKind_LIMIT_KIND_UNSPECIFIED LimitKind = 0
+	// Of a retention or a hold.
+	LimitKind_LIMIT_KIND_MAX_AGE LimitKind = 1
+	// Of a retention, a table or a hold.
+	LimitKind_LIMIT_KIND_MAX_BYTES LimitKind = 2
+	// These four belong to a retention.
+	LimitKind_LIMIT_KIND_MAX_RECORDS       LimitKind = 3
+	LimitKind_LIMIT_KIND_REFUSE_WHEN_FULL  LimitKind = 4
+	LimitKind_LIMIT_KIND_DELETE_IDLE       LimitKind = 5
+	LimitKind_LIMIT_KIND_TRIM_ACKNOWLEDGED LimitKind = 6
+	// These two belong to a table.
+	LimitKind_LIMIT_KIND_KEEP_DELETIONS LimitKind = 7
+	LimitKind_LIMIT_KIND_DEFAULT_TTL    LimitKind = 8
+)
+
+// Enum value maps for LimitKind.
+var (
+	LimitKind_name = map[int32]string{
+		0: "LIMIT_KIND_UNSPECIFIED",
+		1: "LIMIT_KIND_MAX_AGE",
+		2: "LIMIT_KIND_MAX_BYTES",
+		3: "LIMIT_KIND_MAX_RECORDS",
+		4: "LIMIT_KIND_REFUSE_WHEN_FULL",
+		5: "LIMIT_KIND_DELETE_IDLE",
+		6: "LIMIT_KIND_TRIM_ACKNOWLEDGED",
+		7: "LIMIT_KIND_KEEP_DELETIONS",
+		8: "LIMIT_KIND_DEFAULT_TTL",
+	}
+	LimitKind_value = map[string]int32{
+		"LIMIT_KIND_UNSPECIFIED":       0,
+		"LIMIT_KIND_MAX_AGE":           1,
+		"LIMIT_KIND_MAX_BYTES":         2,
+		"LIMIT_KIND_MAX_RECORDS":       3,
+		"LIMIT_KIND_REFUSE_WHEN_FULL":  4,
+		"LIMIT_KIND_DELETE_IDLE":       5,
+		"LIMIT_KIND_TRIM_ACKNOWLEDGED": 6,
+		"LIMIT_KIND_KEEP_DELETIONS":    7,
+		"LIMIT_KIND_DEFAULT_TTL":       8,
+	}
+)
+
+func (x LimitKind) Enum() *LimitKind {
+	p := new(LimitKind)
+	*p = x
+	return p
+}
+
+func (x LimitKind) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (LimitKind) Descriptor() protoreflect.EnumDescriptor {
+	return file_quorate_v1_log_proto_enumTypes[3].Descriptor()
+}
+
+func (LimitKind) Type() protoreflect.EnumType {
+	return &file_quorate_v1_log_proto_enumTypes[3]
+}
+
+func (x LimitKind) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use LimitKind.Descriptor instead.
+func (LimitKind) EnumDescriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{3}
+}
+
 // How a cursor's records are delivered to workers.
 type CursorMode int32
 
@@ -247,11 +319,11 @@ func (x CursorMode) String() string {
 }
 
 func (CursorMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[3].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[4].Descriptor()
 }
 
 func (CursorMode) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[3]
+	return &file_quorate_v1_log_proto_enumTypes[4]
 }
 
 func (x CursorMode) Number() protoreflect.EnumNumber {
@@ -260,7 +332,7 @@ func (x CursorMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CursorMode.Descriptor instead.
 func (CursorMode) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{3}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{4}
 }
 
 // How fresh the answer to a read must be. Every replica can serve every level. At a mirror, levels and ages refer to the
@@ -307,11 +379,11 @@ func (x Level) String() string {
 }
 
 func (Level) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[4].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[5].Descriptor()
 }
 
 func (Level) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[4]
+	return &file_quorate_v1_log_proto_enumTypes[5]
 }
 
 func (x Level) Number() protoreflect.EnumNumber {
@@ -320,7 +392,7 @@ func (x Level) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Level.Descriptor instead.
 func (Level) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{4}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
 }
 
 // What a replica does if it can't meet the requested consistency at once.
@@ -372,11 +444,11 @@ func (x OnUnmet) String() string {
 }
 
 func (OnUnmet) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[5].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[6].Descriptor()
 }
 
 func (OnUnmet) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[5]
+	return &file_quorate_v1_log_proto_enumTypes[6]
 }
 
 func (x OnUnmet) Number() protoreflect.EnumNumber {
@@ -385,7 +457,7 @@ func (x OnUnmet) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use OnUnmet.Descriptor instead.
 func (OnUnmet) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{5}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
 }
 
 type Role int32
@@ -427,11 +499,11 @@ func (x Role) String() string {
 }
 
 func (Role) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[6].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[7].Descriptor()
 }
 
 func (Role) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[6]
+	return &file_quorate_v1_log_proto_enumTypes[7]
 }
 
 func (x Role) Number() protoreflect.EnumNumber {
@@ -440,7 +512,7 @@ func (x Role) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Role.Descriptor instead.
 func (Role) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{6}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
 }
 
 // How a replica established the freshness of an answer.
@@ -483,11 +555,11 @@ func (x ReadMethod) String() string {
 }
 
 func (ReadMethod) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[7].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[8].Descriptor()
 }
 
 func (ReadMethod) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[7]
+	return &file_quorate_v1_log_proto_enumTypes[8]
 }
 
 func (x ReadMethod) Number() protoreflect.EnumNumber {
@@ -496,7 +568,7 @@ func (x ReadMethod) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ReadMethod.Descriptor instead.
 func (ReadMethod) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{7}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
 }
 
 // Why a read needs a separate call.
@@ -535,11 +607,11 @@ func (x CallRead) String() string {
 }
 
 func (CallRead) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[8].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[9].Descriptor()
 }
 
 func (CallRead) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[8]
+	return &file_quorate_v1_log_proto_enumTypes[9]
 }
 
 func (x CallRead) Number() protoreflect.EnumNumber {
@@ -548,7 +620,7 @@ func (x CallRead) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CallRead.Descriptor instead.
 func (CallRead) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{8}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
 }
 
 // What a partition of a topic does with old records: Kafka's `cleanup.policy`. With a policy that deletes, rows
@@ -592,11 +664,11 @@ func (x CleanupPolicy) String() string {
 }
 
 func (CleanupPolicy) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[9].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[10].Descriptor()
 }
 
 func (CleanupPolicy) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[9]
+	return &file_quorate_v1_log_proto_enumTypes[10]
 }
 
 func (x CleanupPolicy) Number() protoreflect.EnumNumber {
@@ -605,7 +677,7 @@ func (x CleanupPolicy) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use CleanupPolicy.Descriptor instead.
 func (CleanupPolicy) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{9}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
 }
 
 // What a failed call has done.
@@ -648,11 +720,11 @@ func (x Effect) String() string {
 }
 
 func (Effect) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[10].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[11].Descriptor()
 }
 
 func (Effect) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[10]
+	return &file_quorate_v1_log_proto_enumTypes[11]
 }
 
 func (x Effect) Number() protoreflect.EnumNumber {
@@ -661,7 +733,7 @@ func (x Effect) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Effect.Descriptor instead.
 func (Effect) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{10}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
 }
 
 // What went wrong. docs/reference/errors.md lists for each kind what to do, whether to retry, and the
@@ -693,8 +765,7 @@ const (
 	// The log does not know the producer, and the sequence is above 0. Either the producer is new, or the
 	// log has forgotten it.
 	ErrorKind_ERROR_KIND_PRODUCER_UNKNOWN ErrorKind = 11
-	// The log remembers as many producers as it can and may not forget one. No node sends this: only entries of format
-	// level 1 have that outcome.
+	// No node sends this: a log remembers any number of producers.
 	ErrorKind_ERROR_KIND_TOO_MANY_PRODUCERS ErrorKind = 12
 	// The offset was trimmed. `start_offset` is the first one that can be read.
 	ErrorKind_ERROR_KIND_TRIMMED ErrorKind = 13
@@ -854,11 +925,11 @@ func (x ErrorKind) String() string {
 }
 
 func (ErrorKind) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[11].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[12].Descriptor()
 }
 
 func (ErrorKind) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[11]
+	return &file_quorate_v1_log_proto_enumTypes[12]
 }
 
 func (x ErrorKind) Number() protoreflect.EnumNumber {
@@ -867,7 +938,7 @@ func (x ErrorKind) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ErrorKind.Descriptor instead.
 func (ErrorKind) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{11}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
 }
 
 // What exactly has caused an error. Treat an unknown value like UNSPECIFIED.
@@ -934,11 +1005,11 @@ func (x ErrorReason) String() string {
 }
 
 func (ErrorReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[12].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[13].Descriptor()
 }
 
 func (ErrorReason) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[12]
+	return &file_quorate_v1_log_proto_enumTypes[13]
 }
 
 func (x ErrorReason) Number() protoreflect.EnumNumber {
@@ -947,7 +1018,7 @@ func (x ErrorReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ErrorReason.Descriptor instead.
 func (ErrorReason) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{12}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
 }
 
 // Why a node can't serve records from the archive.
@@ -994,11 +1065,11 @@ func (x ArchiveFailure) String() string {
 }
 
 func (ArchiveFailure) Descriptor() protoreflect.EnumDescriptor {
-	return file_quorate_v1_log_proto_enumTypes[13].Descriptor()
+	return file_quorate_v1_log_proto_enumTypes[14].Descriptor()
 }
 
 func (ArchiveFailure) Type() protoreflect.EnumType {
-	return &file_quorate_v1_log_proto_enumTypes[13]
+	return &file_quorate_v1_log_proto_enumTypes[14]
 }
 
 func (x ArchiveFailure) Number() protoreflect.EnumNumber {
@@ -1007,7 +1078,7 @@ func (x ArchiveFailure) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use ArchiveFailure.Descriptor instead.
 func (ArchiveFailure) EnumDescriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{13}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{14}
 }
 
 type Record struct {
@@ -1025,8 +1096,8 @@ type Record struct {
 	// The value is null rather than empty, for protocols that tell the two apart. Only without a key and a value: a key
 	// with a null value is `deleted`.
 	NullValue bool `protobuf:"varint,6,opt,name=null_value,json=nullValue,proto3" json:"null_value,omitempty"`
-	// Only in a table, and not with `deleted`: the row expires this long after the timestamp of its batch. The cluster
-	// then appends a deletion. 0: never. Absent: TableLimits.default_ttl_ms applies.
+	// Only in a table, and not with `deleted`: the row expires this long after the timestamp of its batch. It then reads
+	// as absent, and the cluster later appends a deletion. 0: never. Absent: TableLimits.default_ttl_ms applies.
 	TtlMs         *uint64 `protobuf:"varint,7,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2300,7 +2371,7 @@ type LogInfo struct {
 	LastTimestampMs uint64 `protobuf:"varint,8,opt,name=last_timestamp_ms,json=lastTimestampMs,proto3" json:"last_timestamp_ms,omitempty"`
 	// Plain size of the stored batches, without those that were trimmed.
 	StoredBytes uint64 `protobuf:"varint,9,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
-	// Number of producers that the log remembers.
+	// Number of producers and idempotency keys that the log stores.
 	Producers uint64 `protobuf:"varint,10,opt,name=producers,proto3" json:"producers,omitempty"`
 	// Level for reads that don't name one (LEVEL_UNSPECIFIED). Absent: LINEARIZABLE.
 	ReadLevel *ReadLevel `protobuf:"bytes,11,opt,name=read_level,json=readLevel,proto3" json:"read_level,omitempty"`
@@ -2837,6 +2908,51 @@ func (x *Retention) GetTrimAcknowledged() bool {
 	return false
 }
 
+// The limits that a request removes, or returns to their defaults. It can't also set them.
+type UnsetLimits struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Limits        []LimitKind            `protobuf:"varint,1,rep,packed,name=limits,proto3,enum=quorate.v1.LimitKind" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UnsetLimits) Reset() {
+	*x = UnsetLimits{}
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UnsetLimits) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UnsetLimits) ProtoMessage() {}
+
+func (x *UnsetLimits) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UnsetLimits.ProtoReflect.Descriptor instead.
+func (*UnsetLimits) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *UnsetLimits) GetLimits() []LimitKind {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
 // How fresh the answer to a read must be.
 type ReadLevel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -2849,7 +2965,7 @@ type ReadLevel struct {
 
 func (x *ReadLevel) Reset() {
 	*x = ReadLevel{}
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2861,7 +2977,7 @@ func (x *ReadLevel) String() string {
 func (*ReadLevel) ProtoMessage() {}
 
 func (x *ReadLevel) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[23]
+	mi := &file_quorate_v1_log_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2874,7 +2990,7 @@ func (x *ReadLevel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadLevel.ProtoReflect.Descriptor instead.
 func (*ReadLevel) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{23}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReadLevel) GetLevel() Level {
@@ -2911,7 +3027,7 @@ type CreateLogRequest struct {
 
 func (x *CreateLogRequest) Reset() {
 	*x = CreateLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2923,7 +3039,7 @@ func (x *CreateLogRequest) String() string {
 func (*CreateLogRequest) ProtoMessage() {}
 
 func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[24]
+	mi := &file_quorate_v1_log_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2936,7 +3052,7 @@ func (x *CreateLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogRequest.ProtoReflect.Descriptor instead.
 func (*CreateLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{24}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CreateLogRequest) GetName() string {
@@ -2995,7 +3111,7 @@ type CreateLogResponse struct {
 
 func (x *CreateLogResponse) Reset() {
 	*x = CreateLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3123,7 @@ func (x *CreateLogResponse) String() string {
 func (*CreateLogResponse) ProtoMessage() {}
 
 func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[25]
+	mi := &file_quorate_v1_log_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3136,7 @@ func (x *CreateLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateLogResponse.ProtoReflect.Descriptor instead.
 func (*CreateLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{25}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CreateLogResponse) GetLog() *LogInfo {
@@ -3061,7 +3177,7 @@ type DescribeLogRequest struct {
 
 func (x *DescribeLogRequest) Reset() {
 	*x = DescribeLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3073,7 +3189,7 @@ func (x *DescribeLogRequest) String() string {
 func (*DescribeLogRequest) ProtoMessage() {}
 
 func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[26]
+	mi := &file_quorate_v1_log_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3086,7 +3202,7 @@ func (x *DescribeLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogRequest.ProtoReflect.Descriptor instead.
 func (*DescribeLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{26}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *DescribeLogRequest) GetName() string {
@@ -3113,7 +3229,7 @@ type DescribeLogResponse struct {
 
 func (x *DescribeLogResponse) Reset() {
 	*x = DescribeLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3125,7 +3241,7 @@ func (x *DescribeLogResponse) String() string {
 func (*DescribeLogResponse) ProtoMessage() {}
 
 func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[27]
+	mi := &file_quorate_v1_log_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3138,7 +3254,7 @@ func (x *DescribeLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeLogResponse.ProtoReflect.Descriptor instead.
 func (*DescribeLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{27}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DescribeLogResponse) GetLog() *LogInfo {
@@ -3177,7 +3293,7 @@ type ListLogsRequest struct {
 
 func (x *ListLogsRequest) Reset() {
 	*x = ListLogsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3189,7 +3305,7 @@ func (x *ListLogsRequest) String() string {
 func (*ListLogsRequest) ProtoMessage() {}
 
 func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[28]
+	mi := &file_quorate_v1_log_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3202,7 +3318,7 @@ func (x *ListLogsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsRequest.ProtoReflect.Descriptor instead.
 func (*ListLogsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{28}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ListLogsRequest) GetPrefix() string {
@@ -3275,7 +3391,7 @@ type ListLogsResponse struct {
 
 func (x *ListLogsResponse) Reset() {
 	*x = ListLogsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3287,7 +3403,7 @@ func (x *ListLogsResponse) String() string {
 func (*ListLogsResponse) ProtoMessage() {}
 
 func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[29]
+	mi := &file_quorate_v1_log_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3300,7 +3416,7 @@ func (x *ListLogsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLogsResponse.ProtoReflect.Descriptor instead.
 func (*ListLogsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{29}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ListLogsResponse) GetLogs() []*LogInfo {
@@ -3365,7 +3481,7 @@ type TrimLogRequest struct {
 
 func (x *TrimLogRequest) Reset() {
 	*x = TrimLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3377,7 +3493,7 @@ func (x *TrimLogRequest) String() string {
 func (*TrimLogRequest) ProtoMessage() {}
 
 func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[30]
+	mi := &file_quorate_v1_log_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3390,7 +3506,7 @@ func (x *TrimLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogRequest.ProtoReflect.Descriptor instead.
 func (*TrimLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{30}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TrimLogRequest) GetName() string {
@@ -3427,7 +3543,7 @@ type TrimLogResponse struct {
 
 func (x *TrimLogResponse) Reset() {
 	*x = TrimLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3555,7 @@ func (x *TrimLogResponse) String() string {
 func (*TrimLogResponse) ProtoMessage() {}
 
 func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[31]
+	mi := &file_quorate_v1_log_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3568,7 @@ func (x *TrimLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrimLogResponse.ProtoReflect.Descriptor instead.
 func (*TrimLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{31}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TrimLogResponse) GetStartOffset() uint64 {
@@ -3487,7 +3603,7 @@ type DeleteLogRequest struct {
 
 func (x *DeleteLogRequest) Reset() {
 	*x = DeleteLogRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3499,7 +3615,7 @@ func (x *DeleteLogRequest) String() string {
 func (*DeleteLogRequest) ProtoMessage() {}
 
 func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[32]
+	mi := &file_quorate_v1_log_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3512,7 +3628,7 @@ func (x *DeleteLogRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogRequest.ProtoReflect.Descriptor instead.
 func (*DeleteLogRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{32}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DeleteLogRequest) GetName() string {
@@ -3540,7 +3656,7 @@ type DeleteLogResponse struct {
 
 func (x *DeleteLogResponse) Reset() {
 	*x = DeleteLogResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3552,7 +3668,7 @@ func (x *DeleteLogResponse) String() string {
 func (*DeleteLogResponse) ProtoMessage() {}
 
 func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[33]
+	mi := &file_quorate_v1_log_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3565,7 +3681,7 @@ func (x *DeleteLogResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteLogResponse.ProtoReflect.Descriptor instead.
 func (*DeleteLogResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{33}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *DeleteLogResponse) GetPosition() []byte {
@@ -3596,7 +3712,7 @@ type FenceRequest struct {
 
 func (x *FenceRequest) Reset() {
 	*x = FenceRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3608,7 +3724,7 @@ func (x *FenceRequest) String() string {
 func (*FenceRequest) ProtoMessage() {}
 
 func (x *FenceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[34]
+	mi := &file_quorate_v1_log_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3621,7 +3737,7 @@ func (x *FenceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceRequest.ProtoReflect.Descriptor instead.
 func (*FenceRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{34}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *FenceRequest) GetLog() string {
@@ -3661,7 +3777,7 @@ type FenceResponse struct {
 
 func (x *FenceResponse) Reset() {
 	*x = FenceResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3673,7 +3789,7 @@ func (x *FenceResponse) String() string {
 func (*FenceResponse) ProtoMessage() {}
 
 func (x *FenceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[35]
+	mi := &file_quorate_v1_log_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3686,7 +3802,7 @@ func (x *FenceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FenceResponse.ProtoReflect.Descriptor instead.
 func (*FenceResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{35}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *FenceResponse) GetWriterEpoch() uint64 {
@@ -3737,7 +3853,7 @@ type EndProducerRequest struct {
 
 func (x *EndProducerRequest) Reset() {
 	*x = EndProducerRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3749,7 +3865,7 @@ func (x *EndProducerRequest) String() string {
 func (*EndProducerRequest) ProtoMessage() {}
 
 func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[36]
+	mi := &file_quorate_v1_log_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3762,7 +3878,7 @@ func (x *EndProducerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerRequest.ProtoReflect.Descriptor instead.
 func (*EndProducerRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{36}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *EndProducerRequest) GetLog() string {
@@ -3799,7 +3915,7 @@ type EndProducerResponse struct {
 
 func (x *EndProducerResponse) Reset() {
 	*x = EndProducerResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3811,7 +3927,7 @@ func (x *EndProducerResponse) String() string {
 func (*EndProducerResponse) ProtoMessage() {}
 
 func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[37]
+	mi := &file_quorate_v1_log_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3824,7 +3940,7 @@ func (x *EndProducerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EndProducerResponse.ProtoReflect.Descriptor instead.
 func (*EndProducerResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{37}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *EndProducerResponse) GetKnown() bool {
@@ -3862,7 +3978,7 @@ type SetReadLevelRequest struct {
 
 func (x *SetReadLevelRequest) Reset() {
 	*x = SetReadLevelRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3874,7 +3990,7 @@ func (x *SetReadLevelRequest) String() string {
 func (*SetReadLevelRequest) ProtoMessage() {}
 
 func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[38]
+	mi := &file_quorate_v1_log_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3887,7 +4003,7 @@ func (x *SetReadLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelRequest.ProtoReflect.Descriptor instead.
 func (*SetReadLevelRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{38}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *SetReadLevelRequest) GetName() string {
@@ -3923,7 +4039,7 @@ type SetReadLevelResponse struct {
 
 func (x *SetReadLevelResponse) Reset() {
 	*x = SetReadLevelResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3935,7 +4051,7 @@ func (x *SetReadLevelResponse) String() string {
 func (*SetReadLevelResponse) ProtoMessage() {}
 
 func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[39]
+	mi := &file_quorate_v1_log_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3948,7 +4064,7 @@ func (x *SetReadLevelResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetReadLevelResponse.ProtoReflect.Descriptor instead.
 func (*SetReadLevelResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{39}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *SetReadLevelResponse) GetLog() *LogInfo {
@@ -3988,7 +4104,7 @@ type SetAttributesRequest struct {
 
 func (x *SetAttributesRequest) Reset() {
 	*x = SetAttributesRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4000,7 +4116,7 @@ func (x *SetAttributesRequest) String() string {
 func (*SetAttributesRequest) ProtoMessage() {}
 
 func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[40]
+	mi := &file_quorate_v1_log_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4013,7 +4129,7 @@ func (x *SetAttributesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesRequest.ProtoReflect.Descriptor instead.
 func (*SetAttributesRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{40}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *SetAttributesRequest) GetName() string {
@@ -4056,7 +4172,7 @@ type SetAttributesResponse struct {
 
 func (x *SetAttributesResponse) Reset() {
 	*x = SetAttributesResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4068,7 +4184,7 @@ func (x *SetAttributesResponse) String() string {
 func (*SetAttributesResponse) ProtoMessage() {}
 
 func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[41]
+	mi := &file_quorate_v1_log_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4081,7 +4197,7 @@ func (x *SetAttributesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAttributesResponse.ProtoReflect.Descriptor instead.
 func (*SetAttributesResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{41}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *SetAttributesResponse) GetLog() *LogInfo {
@@ -4108,19 +4224,22 @@ func (x *SetAttributesResponse) GetStamp() *Stamp {
 type SetRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The new limits. Absent: nothing is trimmed automatically.
+	// The limits to set. Those that it leaves out stay as they are.
 	Retention *Retention `protobuf:"bytes,2,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Change the log only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// Change nothing, and only report what would be trimmed.
-	DryRun        bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The limits to remove. Send it even if it is empty. Without it, a request that sets no limit removes all of them, and
+	// one that states `on_full` is taken for a whole retention: it is refused with INVALID if the log has other limits.
+	Unset         *UnsetLimits `protobuf:"bytes,5,opt,name=unset,proto3" json:"unset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetRetentionRequest) Reset() {
 	*x = SetRetentionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4132,7 +4251,7 @@ func (x *SetRetentionRequest) String() string {
 func (*SetRetentionRequest) ProtoMessage() {}
 
 func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[42]
+	mi := &file_quorate_v1_log_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4145,7 +4264,7 @@ func (x *SetRetentionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionRequest.ProtoReflect.Descriptor instead.
 func (*SetRetentionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{42}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *SetRetentionRequest) GetName() string {
@@ -4176,6 +4295,13 @@ func (x *SetRetentionRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *SetRetentionRequest) GetUnset() *UnsetLimits {
+	if x != nil {
+		return x.Unset
+	}
+	return nil
+}
+
 type SetRetentionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The log after the change. With `dry_run`, as it is.
@@ -4193,7 +4319,7 @@ type SetRetentionResponse struct {
 
 func (x *SetRetentionResponse) Reset() {
 	*x = SetRetentionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4205,7 +4331,7 @@ func (x *SetRetentionResponse) String() string {
 func (*SetRetentionResponse) ProtoMessage() {}
 
 func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[43]
+	mi := &file_quorate_v1_log_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4218,7 +4344,7 @@ func (x *SetRetentionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetRetentionResponse.ProtoReflect.Descriptor instead.
 func (*SetRetentionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{43}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SetRetentionResponse) GetLog() *LogInfo {
@@ -4271,7 +4397,7 @@ type CursorPlace struct {
 
 func (x *CursorPlace) Reset() {
 	*x = CursorPlace{}
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4283,7 +4409,7 @@ func (x *CursorPlace) String() string {
 func (*CursorPlace) ProtoMessage() {}
 
 func (x *CursorPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[44]
+	mi := &file_quorate_v1_log_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4296,7 +4422,7 @@ func (x *CursorPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorPlace.ProtoReflect.Descriptor instead.
 func (*CursorPlace) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{44}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *CursorPlace) GetPlace() isCursorPlace_Place {
@@ -4368,7 +4494,7 @@ type NewCursor struct {
 
 func (x *NewCursor) Reset() {
 	*x = NewCursor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4380,7 +4506,7 @@ func (x *NewCursor) String() string {
 func (*NewCursor) ProtoMessage() {}
 
 func (x *NewCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[45]
+	mi := &file_quorate_v1_log_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4393,7 +4519,7 @@ func (x *NewCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NewCursor.ProtoReflect.Descriptor instead.
 func (*NewCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{45}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *NewCursor) GetMode() CursorMode {
@@ -4440,7 +4566,7 @@ type ClaimRequest struct {
 
 func (x *ClaimRequest) Reset() {
 	*x = ClaimRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4452,7 +4578,7 @@ func (x *ClaimRequest) String() string {
 func (*ClaimRequest) ProtoMessage() {}
 
 func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[46]
+	mi := &file_quorate_v1_log_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4465,7 +4591,7 @@ func (x *ClaimRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimRequest.ProtoReflect.Descriptor instead.
 func (*ClaimRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{46}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ClaimRequest) GetLog() string {
@@ -4576,7 +4702,7 @@ type ClaimResponse struct {
 
 func (x *ClaimResponse) Reset() {
 	*x = ClaimResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4588,7 +4714,7 @@ func (x *ClaimResponse) String() string {
 func (*ClaimResponse) ProtoMessage() {}
 
 func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[47]
+	mi := &file_quorate_v1_log_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4601,7 +4727,7 @@ func (x *ClaimResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ClaimResponse.ProtoReflect.Descriptor instead.
 func (*ClaimResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{47}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ClaimResponse) GetClaim() uint64 {
@@ -4715,7 +4841,7 @@ type HandedSpan struct {
 
 func (x *HandedSpan) Reset() {
 	*x = HandedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4727,7 +4853,7 @@ func (x *HandedSpan) String() string {
 func (*HandedSpan) ProtoMessage() {}
 
 func (x *HandedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[48]
+	mi := &file_quorate_v1_log_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4740,7 +4866,7 @@ func (x *HandedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HandedSpan.ProtoReflect.Descriptor instead.
 func (*HandedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{48}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *HandedSpan) GetFromOffset() uint64 {
@@ -4776,7 +4902,7 @@ type MissedSpan struct {
 
 func (x *MissedSpan) Reset() {
 	*x = MissedSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4788,7 +4914,7 @@ func (x *MissedSpan) String() string {
 func (*MissedSpan) ProtoMessage() {}
 
 func (x *MissedSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[49]
+	mi := &file_quorate_v1_log_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4801,7 +4927,7 @@ func (x *MissedSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MissedSpan.ProtoReflect.Descriptor instead.
 func (*MissedSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{49}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *MissedSpan) GetFromOffset() uint64 {
@@ -4836,7 +4962,7 @@ type OffsetSpan struct {
 
 func (x *OffsetSpan) Reset() {
 	*x = OffsetSpan{}
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4848,7 +4974,7 @@ func (x *OffsetSpan) String() string {
 func (*OffsetSpan) ProtoMessage() {}
 
 func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[50]
+	mi := &file_quorate_v1_log_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4861,7 +4987,7 @@ func (x *OffsetSpan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OffsetSpan.ProtoReflect.Descriptor instead.
 func (*OffsetSpan) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{50}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *OffsetSpan) GetFromOffset() uint64 {
@@ -4913,7 +5039,7 @@ type Acknowledgement struct {
 
 func (x *Acknowledgement) Reset() {
 	*x = Acknowledgement{}
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4925,7 +5051,7 @@ func (x *Acknowledgement) String() string {
 func (*Acknowledgement) ProtoMessage() {}
 
 func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[51]
+	mi := &file_quorate_v1_log_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4938,7 +5064,7 @@ func (x *Acknowledgement) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Acknowledgement.ProtoReflect.Descriptor instead.
 func (*Acknowledgement) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{51}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Acknowledgement) GetLog() string {
@@ -5041,7 +5167,7 @@ type AcknowledgeRequest struct {
 
 func (x *AcknowledgeRequest) Reset() {
 	*x = AcknowledgeRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5053,7 +5179,7 @@ func (x *AcknowledgeRequest) String() string {
 func (*AcknowledgeRequest) ProtoMessage() {}
 
 func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[52]
+	mi := &file_quorate_v1_log_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5066,7 +5192,7 @@ func (x *AcknowledgeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeRequest.ProtoReflect.Descriptor instead.
 func (*AcknowledgeRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{52}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *AcknowledgeRequest) GetAcknowledgement() *Acknowledgement {
@@ -5089,7 +5215,7 @@ type AcknowledgeResponse struct {
 
 func (x *AcknowledgeResponse) Reset() {
 	*x = AcknowledgeResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5101,7 +5227,7 @@ func (x *AcknowledgeResponse) String() string {
 func (*AcknowledgeResponse) ProtoMessage() {}
 
 func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[53]
+	mi := &file_quorate_v1_log_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5114,7 +5240,7 @@ func (x *AcknowledgeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcknowledgeResponse.ProtoReflect.Descriptor instead.
 func (*AcknowledgeResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{53}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *AcknowledgeResponse) GetCursorOffset() uint64 {
@@ -5154,7 +5280,7 @@ type DescribeCursorsRequest struct {
 
 func (x *DescribeCursorsRequest) Reset() {
 	*x = DescribeCursorsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5166,7 +5292,7 @@ func (x *DescribeCursorsRequest) String() string {
 func (*DescribeCursorsRequest) ProtoMessage() {}
 
 func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[54]
+	mi := &file_quorate_v1_log_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5179,7 +5305,7 @@ func (x *DescribeCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsRequest.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{54}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *DescribeCursorsRequest) GetLog() string {
@@ -5230,7 +5356,7 @@ type DescribeCursorsResponse struct {
 
 func (x *DescribeCursorsResponse) Reset() {
 	*x = DescribeCursorsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5242,7 +5368,7 @@ func (x *DescribeCursorsResponse) String() string {
 func (*DescribeCursorsResponse) ProtoMessage() {}
 
 func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[55]
+	mi := &file_quorate_v1_log_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5255,7 +5381,7 @@ func (x *DescribeCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeCursorsResponse.ProtoReflect.Descriptor instead.
 func (*DescribeCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{55}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DescribeCursorsResponse) GetCursors() []*CursorInfo {
@@ -5303,7 +5429,7 @@ type ListCursorsRequest struct {
 
 func (x *ListCursorsRequest) Reset() {
 	*x = ListCursorsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5315,7 +5441,7 @@ func (x *ListCursorsRequest) String() string {
 func (*ListCursorsRequest) ProtoMessage() {}
 
 func (x *ListCursorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[56]
+	mi := &file_quorate_v1_log_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5328,7 +5454,7 @@ func (x *ListCursorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCursorsRequest.ProtoReflect.Descriptor instead.
 func (*ListCursorsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{56}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *ListCursorsRequest) GetLogPrefix() string {
@@ -5409,7 +5535,7 @@ type ListCursorsResponse struct {
 
 func (x *ListCursorsResponse) Reset() {
 	*x = ListCursorsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5421,7 +5547,7 @@ func (x *ListCursorsResponse) String() string {
 func (*ListCursorsResponse) ProtoMessage() {}
 
 func (x *ListCursorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[57]
+	mi := &file_quorate_v1_log_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5434,7 +5560,7 @@ func (x *ListCursorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListCursorsResponse.ProtoReflect.Descriptor instead.
 func (*ListCursorsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{57}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ListCursorsResponse) GetCursors() []*ListedCursor {
@@ -5479,7 +5605,7 @@ type ListedCursor struct {
 
 func (x *ListedCursor) Reset() {
 	*x = ListedCursor{}
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5491,7 +5617,7 @@ func (x *ListedCursor) String() string {
 func (*ListedCursor) ProtoMessage() {}
 
 func (x *ListedCursor) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[58]
+	mi := &file_quorate_v1_log_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5504,7 +5630,7 @@ func (x *ListedCursor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListedCursor.ProtoReflect.Descriptor instead.
 func (*ListedCursor) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{58}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListedCursor) GetLog() string {
@@ -5568,14 +5694,19 @@ type CursorInfo struct {
 	// the cursor's.
 	Commit *CursorCommit `protobuf:"bytes,13,opt,name=commit,proto3" json:"commit,omitempty"`
 	// `behind_records` by state, as of the group's last entry.
-	Jobs          *CursorJobs `protobuf:"bytes,14,opt,name=jobs,proto3" json:"jobs,omitempty"`
+	Jobs *CursorJobs `protobuf:"bytes,14,opt,name=jobs,proto3" json:"jobs,omitempty"`
+	// The principal that has first claimed, acknowledged or committed it. Others are refused with NOT_ALLOWED, unless they
+	// have `own` or `configure` on the log. Empty: the next principal that uses it becomes its owner.
+	Owner string `protobuf:"bytes,15,opt,name=owner,proto3" json:"owner,omitempty"`
+	// Set instead of `owner` while that principal doesn't exist, or may not read the log.
+	LapsedOwner   string `protobuf:"bytes,16,opt,name=lapsed_owner,json=lapsedOwner,proto3" json:"lapsed_owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CursorInfo) Reset() {
 	*x = CursorInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5587,7 +5718,7 @@ func (x *CursorInfo) String() string {
 func (*CursorInfo) ProtoMessage() {}
 
 func (x *CursorInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[59]
+	mi := &file_quorate_v1_log_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5600,7 +5731,7 @@ func (x *CursorInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorInfo.ProtoReflect.Descriptor instead.
 func (*CursorInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{59}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *CursorInfo) GetName() string {
@@ -5701,6 +5832,20 @@ func (x *CursorInfo) GetJobs() *CursorJobs {
 	return nil
 }
 
+func (x *CursorInfo) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *CursorInfo) GetLapsedOwner() string {
+	if x != nil {
+		return x.LapsedOwner
+	}
+	return ""
+}
+
 // Of an ordered cursor, only the first unacknowledged record can be running or delayed.
 type CursorJobs struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -5718,7 +5863,7 @@ type CursorJobs struct {
 
 func (x *CursorJobs) Reset() {
 	*x = CursorJobs{}
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5730,7 +5875,7 @@ func (x *CursorJobs) String() string {
 func (*CursorJobs) ProtoMessage() {}
 
 func (x *CursorJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[60]
+	mi := &file_quorate_v1_log_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5743,7 +5888,7 @@ func (x *CursorJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorJobs.ProtoReflect.Descriptor instead.
 func (*CursorJobs) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{60}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *CursorJobs) GetReady() uint64 {
@@ -5786,7 +5931,7 @@ type CursorCommit struct {
 
 func (x *CursorCommit) Reset() {
 	*x = CursorCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5798,7 +5943,7 @@ func (x *CursorCommit) String() string {
 func (*CursorCommit) ProtoMessage() {}
 
 func (x *CursorCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[61]
+	mi := &file_quorate_v1_log_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5811,7 +5956,7 @@ func (x *CursorCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorCommit.ProtoReflect.Descriptor instead.
 func (*CursorCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{61}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *CursorCommit) GetOffset() uint64 {
@@ -5847,7 +5992,7 @@ type AssignPartitionRequest struct {
 
 func (x *AssignPartitionRequest) Reset() {
 	*x = AssignPartitionRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5859,7 +6004,7 @@ func (x *AssignPartitionRequest) String() string {
 func (*AssignPartitionRequest) ProtoMessage() {}
 
 func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[62]
+	mi := &file_quorate_v1_log_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5872,7 +6017,7 @@ func (x *AssignPartitionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionRequest.ProtoReflect.Descriptor instead.
 func (*AssignPartitionRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{62}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *AssignPartitionRequest) GetLog() string {
@@ -5929,7 +6074,7 @@ type AssignPartitionResponse struct {
 
 func (x *AssignPartitionResponse) Reset() {
 	*x = AssignPartitionResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5941,7 +6086,7 @@ func (x *AssignPartitionResponse) String() string {
 func (*AssignPartitionResponse) ProtoMessage() {}
 
 func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[63]
+	mi := &file_quorate_v1_log_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5954,7 +6099,7 @@ func (x *AssignPartitionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignPartitionResponse.ProtoReflect.Descriptor instead.
 func (*AssignPartitionResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{63}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *AssignPartitionResponse) GetAssigned() bool {
@@ -5981,14 +6126,17 @@ type CommitCursorRequest struct {
 	State []byte `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	// Set by a Kafka gateway for the offset of a transaction whose commit is decided. If the caller has `delegate`, the
 	// commit then needs no other permission, and is refused only in favour of a later one.
-	Decided       *DecidedCommit `protobuf:"bytes,6,opt,name=decided,proto3" json:"decided,omitempty"`
+	Decided *DecidedCommit `protobuf:"bytes,6,opt,name=decided,proto3" json:"decided,omitempty"`
+	// Set by a Kafka gateway: the owner of the group, who becomes the cursor's owner. Empty: the group has none, and the
+	// cursor's owner stays as it is. Absent: the caller takes a cursor that has no owner.
+	Owner         *string `protobuf:"bytes,7,opt,name=owner,proto3,oneof" json:"owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CommitCursorRequest) Reset() {
 	*x = CommitCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6000,7 +6148,7 @@ func (x *CommitCursorRequest) String() string {
 func (*CommitCursorRequest) ProtoMessage() {}
 
 func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[64]
+	mi := &file_quorate_v1_log_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6013,7 +6161,7 @@ func (x *CommitCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorRequest.ProtoReflect.Descriptor instead.
 func (*CommitCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{64}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *CommitCursorRequest) GetLog() string {
@@ -6058,6 +6206,13 @@ func (x *CommitCursorRequest) GetDecided() *DecidedCommit {
 	return nil
 }
 
+func (x *CommitCursorRequest) GetOwner() string {
+	if x != nil && x.Owner != nil {
+		return *x.Owner
+	}
+	return ""
+}
+
 type DecidedCommit struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A higher epoch of the cursor that this commit replaces, because no coordinator has given it.
@@ -6068,7 +6223,7 @@ type DecidedCommit struct {
 
 func (x *DecidedCommit) Reset() {
 	*x = DecidedCommit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6080,7 +6235,7 @@ func (x *DecidedCommit) String() string {
 func (*DecidedCommit) ProtoMessage() {}
 
 func (x *DecidedCommit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[65]
+	mi := &file_quorate_v1_log_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6093,7 +6248,7 @@ func (x *DecidedCommit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DecidedCommit.ProtoReflect.Descriptor instead.
 func (*DecidedCommit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{65}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DecidedCommit) GetReplacesEpoch() uint64 {
@@ -6114,7 +6269,7 @@ type CommitCursorResponse struct {
 
 func (x *CommitCursorResponse) Reset() {
 	*x = CommitCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6126,7 +6281,7 @@ func (x *CommitCursorResponse) String() string {
 func (*CommitCursorResponse) ProtoMessage() {}
 
 func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[66]
+	mi := &file_quorate_v1_log_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6139,7 +6294,7 @@ func (x *CommitCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CommitCursorResponse.ProtoReflect.Descriptor instead.
 func (*CommitCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{66}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *CommitCursorResponse) GetPosition() []byte {
@@ -6168,7 +6323,7 @@ type CursorClaim struct {
 
 func (x *CursorClaim) Reset() {
 	*x = CursorClaim{}
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6180,7 +6335,7 @@ func (x *CursorClaim) String() string {
 func (*CursorClaim) ProtoMessage() {}
 
 func (x *CursorClaim) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[67]
+	mi := &file_quorate_v1_log_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6193,7 +6348,7 @@ func (x *CursorClaim) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorClaim.ProtoReflect.Descriptor instead.
 func (*CursorClaim) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{67}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *CursorClaim) GetClaim() uint64 {
@@ -6231,7 +6386,7 @@ type CursorHold struct {
 
 func (x *CursorHold) Reset() {
 	*x = CursorHold{}
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6243,7 +6398,7 @@ func (x *CursorHold) String() string {
 func (*CursorHold) ProtoMessage() {}
 
 func (x *CursorHold) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[68]
+	mi := &file_quorate_v1_log_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6256,7 +6411,7 @@ func (x *CursorHold) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CursorHold.ProtoReflect.Descriptor instead.
 func (*CursorHold) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{68}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *CursorHold) GetMaxBytes() uint64 {
@@ -6282,15 +6437,17 @@ type SetCursorRequest struct {
 	Mode CursorMode `protobuf:"varint,4,opt,name=mode,proto3,enum=quorate.v1.CursorMode" json:"mode,omitempty"`
 	// Where to move it. All its claims are lost. Absent: it stays; a new one begins at the oldest record.
 	To *CursorPlace `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`
-	// The cursor's new hold. Absent: unchanged. With no limit set: no hold.
-	Hold          *CursorHold `protobuf:"bytes,6,opt,name=hold,proto3" json:"hold,omitempty"`
+	// The limits to set. Those that it leaves out stay as they are. An empty hold without `unset` removes both.
+	Hold *CursorHold `protobuf:"bytes,6,opt,name=hold,proto3" json:"hold,omitempty"`
+	// The limits to remove from the hold.
+	Unset         *UnsetLimits `protobuf:"bytes,7,opt,name=unset,proto3" json:"unset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetCursorRequest) Reset() {
 	*x = SetCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6459,7 @@ func (x *SetCursorRequest) String() string {
 func (*SetCursorRequest) ProtoMessage() {}
 
 func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[69]
+	mi := &file_quorate_v1_log_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6472,7 @@ func (x *SetCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorRequest.ProtoReflect.Descriptor instead.
 func (*SetCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{69}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetCursorRequest) GetLog() string {
@@ -6360,6 +6517,13 @@ func (x *SetCursorRequest) GetHold() *CursorHold {
 	return nil
 }
 
+func (x *SetCursorRequest) GetUnset() *UnsetLimits {
+	if x != nil {
+		return x.Unset
+	}
+	return nil
+}
+
 type SetCursorResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Cursor *CursorInfo            `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
@@ -6372,7 +6536,7 @@ type SetCursorResponse struct {
 
 func (x *SetCursorResponse) Reset() {
 	*x = SetCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6384,7 +6548,7 @@ func (x *SetCursorResponse) String() string {
 func (*SetCursorResponse) ProtoMessage() {}
 
 func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[70]
+	mi := &file_quorate_v1_log_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6397,7 +6561,7 @@ func (x *SetCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetCursorResponse.ProtoReflect.Descriptor instead.
 func (*SetCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{70}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetCursorResponse) GetCursor() *CursorInfo {
@@ -6432,7 +6596,7 @@ type DeleteCursorRequest struct {
 
 func (x *DeleteCursorRequest) Reset() {
 	*x = DeleteCursorRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6444,7 +6608,7 @@ func (x *DeleteCursorRequest) String() string {
 func (*DeleteCursorRequest) ProtoMessage() {}
 
 func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[71]
+	mi := &file_quorate_v1_log_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6457,7 +6621,7 @@ func (x *DeleteCursorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorRequest.ProtoReflect.Descriptor instead.
 func (*DeleteCursorRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{71}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DeleteCursorRequest) GetLog() string {
@@ -6494,7 +6658,7 @@ type DeleteCursorResponse struct {
 
 func (x *DeleteCursorResponse) Reset() {
 	*x = DeleteCursorResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6506,7 +6670,7 @@ func (x *DeleteCursorResponse) String() string {
 func (*DeleteCursorResponse) ProtoMessage() {}
 
 func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[72]
+	mi := &file_quorate_v1_log_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6519,7 +6683,7 @@ func (x *DeleteCursorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteCursorResponse.ProtoReflect.Descriptor instead.
 func (*DeleteCursorResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{72}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DeleteCursorResponse) GetExisted() bool {
@@ -6562,7 +6726,7 @@ type Consistency struct {
 
 func (x *Consistency) Reset() {
 	*x = Consistency{}
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6574,7 +6738,7 @@ func (x *Consistency) String() string {
 func (*Consistency) ProtoMessage() {}
 
 func (x *Consistency) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[73]
+	mi := &file_quorate_v1_log_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6587,7 +6751,7 @@ func (x *Consistency) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consistency.ProtoReflect.Descriptor instead.
 func (*Consistency) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{73}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *Consistency) GetLevel() Level {
@@ -6637,7 +6801,7 @@ type Bookmark struct {
 
 func (x *Bookmark) Reset() {
 	*x = Bookmark{}
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6649,7 +6813,7 @@ func (x *Bookmark) String() string {
 func (*Bookmark) ProtoMessage() {}
 
 func (x *Bookmark) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[74]
+	mi := &file_quorate_v1_log_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6662,7 +6826,7 @@ func (x *Bookmark) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Bookmark.ProtoReflect.Descriptor instead.
 func (*Bookmark) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{74}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *Bookmark) GetIncarnation() uint64 {
@@ -6694,7 +6858,7 @@ type LeaderHint struct {
 
 func (x *LeaderHint) Reset() {
 	*x = LeaderHint{}
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6706,7 +6870,7 @@ func (x *LeaderHint) String() string {
 func (*LeaderHint) ProtoMessage() {}
 
 func (x *LeaderHint) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[75]
+	mi := &file_quorate_v1_log_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6719,7 +6883,7 @@ func (x *LeaderHint) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaderHint.ProtoReflect.Descriptor instead.
 func (*LeaderHint) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{75}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *LeaderHint) GetNodeId() uint64 {
@@ -6805,13 +6969,15 @@ type ReadHeader struct {
 	// The read begins at the log's start, and leaves out compacted records of a topic. ReadRequest.compacted includes
 	// them.
 	SkipsCompacted bool `protobuf:"varint,24,opt,name=skips_compacted,json=skipsCompacted,proto3" json:"skips_compacted,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Only for a table: its TableLimits.default_ttl_ms, so that a cache can tell which rows may have expired.
+	DefaultTtlMs  *uint64 `protobuf:"varint,25,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReadHeader) Reset() {
 	*x = ReadHeader{}
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6823,7 +6989,7 @@ func (x *ReadHeader) String() string {
 func (*ReadHeader) ProtoMessage() {}
 
 func (x *ReadHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[76]
+	mi := &file_quorate_v1_log_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6836,7 +7002,7 @@ func (x *ReadHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadHeader.ProtoReflect.Descriptor instead.
 func (*ReadHeader) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{76}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *ReadHeader) GetGroup() uint32 {
@@ -7007,6 +7173,13 @@ func (x *ReadHeader) GetSkipsCompacted() bool {
 	return false
 }
 
+func (x *ReadHeader) GetDefaultTtlMs() uint64 {
+	if x != nil && x.DefaultTtlMs != nil {
+		return *x.DefaultTtlMs
+	}
+	return 0
+}
+
 // Where to start reading.
 type ReadFrom struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -7023,7 +7196,7 @@ type ReadFrom struct {
 
 func (x *ReadFrom) Reset() {
 	*x = ReadFrom{}
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7035,7 +7208,7 @@ func (x *ReadFrom) String() string {
 func (*ReadFrom) ProtoMessage() {}
 
 func (x *ReadFrom) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[77]
+	mi := &file_quorate_v1_log_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7048,7 +7221,7 @@ func (x *ReadFrom) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadFrom.ProtoReflect.Descriptor instead.
 func (*ReadFrom) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{77}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *ReadFrom) GetFrom() isReadFrom_From {
@@ -7151,7 +7324,7 @@ type ReadRequest struct {
 
 func (x *ReadRequest) Reset() {
 	*x = ReadRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7163,7 +7336,7 @@ func (x *ReadRequest) String() string {
 func (*ReadRequest) ProtoMessage() {}
 
 func (x *ReadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[78]
+	mi := &file_quorate_v1_log_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7176,7 +7349,7 @@ func (x *ReadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadRequest.ProtoReflect.Descriptor instead.
 func (*ReadRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{78}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *ReadRequest) GetLog() string {
@@ -7251,7 +7424,7 @@ type ReadManyRequest struct {
 
 func (x *ReadManyRequest) Reset() {
 	*x = ReadManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7263,7 +7436,7 @@ func (x *ReadManyRequest) String() string {
 func (*ReadManyRequest) ProtoMessage() {}
 
 func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[79]
+	mi := &file_quorate_v1_log_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7276,7 +7449,7 @@ func (x *ReadManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyRequest.ProtoReflect.Descriptor instead.
 func (*ReadManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{79}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReadManyRequest) GetReads() []*TaggedRead {
@@ -7303,7 +7476,7 @@ type TaggedRead struct {
 
 func (x *TaggedRead) Reset() {
 	*x = TaggedRead{}
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7315,7 +7488,7 @@ func (x *TaggedRead) String() string {
 func (*TaggedRead) ProtoMessage() {}
 
 func (x *TaggedRead) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[80]
+	mi := &file_quorate_v1_log_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7328,7 +7501,7 @@ func (x *TaggedRead) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedRead.ProtoReflect.Descriptor instead.
 func (*TaggedRead) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{80}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TaggedRead) GetTag() uint64 {
@@ -7387,7 +7560,7 @@ type SmallCall struct {
 
 func (x *SmallCall) Reset() {
 	*x = SmallCall{}
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7399,7 +7572,7 @@ func (x *SmallCall) String() string {
 func (*SmallCall) ProtoMessage() {}
 
 func (x *SmallCall) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[81]
+	mi := &file_quorate_v1_log_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7412,7 +7585,7 @@ func (x *SmallCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallCall.ProtoReflect.Descriptor instead.
 func (*SmallCall) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{81}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SmallCall) GetRequest() isSmallCall_Request {
@@ -7549,7 +7722,7 @@ type SmallAnswer struct {
 
 func (x *SmallAnswer) Reset() {
 	*x = SmallAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7561,7 +7734,7 @@ func (x *SmallAnswer) String() string {
 func (*SmallAnswer) ProtoMessage() {}
 
 func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[82]
+	mi := &file_quorate_v1_log_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7574,7 +7747,7 @@ func (x *SmallAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SmallAnswer.ProtoReflect.Descriptor instead.
 func (*SmallAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{82}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SmallAnswer) GetResponse() isSmallAnswer_Response {
@@ -7702,7 +7875,7 @@ type ReadManyResponse struct {
 
 func (x *ReadManyResponse) Reset() {
 	*x = ReadManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7714,7 +7887,7 @@ func (x *ReadManyResponse) String() string {
 func (*ReadManyResponse) ProtoMessage() {}
 
 func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[83]
+	mi := &file_quorate_v1_log_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7727,7 +7900,7 @@ func (x *ReadManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadManyResponse.ProtoReflect.Descriptor instead.
 func (*ReadManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{83}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *ReadManyResponse) GetAnswers() []*ReadAnswer {
@@ -7755,7 +7928,7 @@ type ReadAnswer struct {
 
 func (x *ReadAnswer) Reset() {
 	*x = ReadAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7767,7 +7940,7 @@ func (x *ReadAnswer) String() string {
 func (*ReadAnswer) ProtoMessage() {}
 
 func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[84]
+	mi := &file_quorate_v1_log_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7780,7 +7953,7 @@ func (x *ReadAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadAnswer.ProtoReflect.Descriptor instead.
 func (*ReadAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{84}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *ReadAnswer) GetTag() uint64 {
@@ -7908,7 +8081,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7920,7 +8093,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[85]
+	mi := &file_quorate_v1_log_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7933,7 +8106,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{85}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TailRequest) GetLog() string {
@@ -8020,7 +8193,7 @@ type TailManyRequest struct {
 
 func (x *TailManyRequest) Reset() {
 	*x = TailManyRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8032,7 +8205,7 @@ func (x *TailManyRequest) String() string {
 func (*TailManyRequest) ProtoMessage() {}
 
 func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[86]
+	mi := &file_quorate_v1_log_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8045,7 +8218,7 @@ func (x *TailManyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyRequest.ProtoReflect.Descriptor instead.
 func (*TailManyRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{86}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *TailManyRequest) GetOpen() []*TaggedTail {
@@ -8080,7 +8253,7 @@ type TaggedTail struct {
 
 func (x *TaggedTail) Reset() {
 	*x = TaggedTail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8092,7 +8265,7 @@ func (x *TaggedTail) String() string {
 func (*TaggedTail) ProtoMessage() {}
 
 func (x *TaggedTail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[87]
+	mi := &file_quorate_v1_log_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8105,7 +8278,7 @@ func (x *TaggedTail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaggedTail.ProtoReflect.Descriptor instead.
 func (*TaggedTail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{87}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *TaggedTail) GetTag() uint64 {
@@ -8135,7 +8308,7 @@ type TailCredit struct {
 
 func (x *TailCredit) Reset() {
 	*x = TailCredit{}
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8147,7 +8320,7 @@ func (x *TailCredit) String() string {
 func (*TailCredit) ProtoMessage() {}
 
 func (x *TailCredit) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[88]
+	mi := &file_quorate_v1_log_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8160,7 +8333,7 @@ func (x *TailCredit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailCredit.ProtoReflect.Descriptor instead.
 func (*TailCredit) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{88}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TailCredit) GetTag() uint64 {
@@ -8187,7 +8360,7 @@ type TailManyResponse struct {
 
 func (x *TailManyResponse) Reset() {
 	*x = TailManyResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8199,7 +8372,7 @@ func (x *TailManyResponse) String() string {
 func (*TailManyResponse) ProtoMessage() {}
 
 func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[89]
+	mi := &file_quorate_v1_log_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8212,7 +8385,7 @@ func (x *TailManyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailManyResponse.ProtoReflect.Descriptor instead.
 func (*TailManyResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{89}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *TailManyResponse) GetAnswers() []*TailAnswer {
@@ -8240,7 +8413,7 @@ type TailAnswer struct {
 
 func (x *TailAnswer) Reset() {
 	*x = TailAnswer{}
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8252,7 +8425,7 @@ func (x *TailAnswer) String() string {
 func (*TailAnswer) ProtoMessage() {}
 
 func (x *TailAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[90]
+	mi := &file_quorate_v1_log_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8265,7 +8438,7 @@ func (x *TailAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailAnswer.ProtoReflect.Descriptor instead.
 func (*TailAnswer) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{90}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *TailAnswer) GetTag() uint64 {
@@ -8371,7 +8544,7 @@ type GroupProof struct {
 
 func (x *GroupProof) Reset() {
 	*x = GroupProof{}
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8383,7 +8556,7 @@ func (x *GroupProof) String() string {
 func (*GroupProof) ProtoMessage() {}
 
 func (x *GroupProof) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[91]
+	mi := &file_quorate_v1_log_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8396,7 +8569,7 @@ func (x *GroupProof) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupProof.ProtoReflect.Descriptor instead.
 func (*GroupProof) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{91}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *GroupProof) GetGroup() uint32 {
@@ -8443,7 +8616,7 @@ type ReadResponse struct {
 
 func (x *ReadResponse) Reset() {
 	*x = ReadResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8455,7 +8628,7 @@ func (x *ReadResponse) String() string {
 func (*ReadResponse) ProtoMessage() {}
 
 func (x *ReadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[92]
+	mi := &file_quorate_v1_log_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8468,7 +8641,7 @@ func (x *ReadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadResponse.ProtoReflect.Descriptor instead.
 func (*ReadResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{92}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReadResponse) GetHeader() *ReadHeader {
@@ -8543,7 +8716,7 @@ type StoredBatch struct {
 
 func (x *StoredBatch) Reset() {
 	*x = StoredBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8555,7 +8728,7 @@ func (x *StoredBatch) String() string {
 func (*StoredBatch) ProtoMessage() {}
 
 func (x *StoredBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[93]
+	mi := &file_quorate_v1_log_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8568,7 +8741,7 @@ func (x *StoredBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBatch.ProtoReflect.Descriptor instead.
 func (*StoredBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{93}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *StoredBatch) GetFirstOffset() uint64 {
@@ -8660,7 +8833,7 @@ type Row struct {
 
 func (x *Row) Reset() {
 	*x = Row{}
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +8845,7 @@ func (x *Row) String() string {
 func (*Row) ProtoMessage() {}
 
 func (x *Row) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[94]
+	mi := &file_quorate_v1_log_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +8858,7 @@ func (x *Row) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Row.ProtoReflect.Descriptor instead.
 func (*Row) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{94}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *Row) GetRecord() *Record {
@@ -8716,7 +8889,7 @@ type TableLimits struct {
 	// Deletions are remembered for this long after they were trimmed, for ScanTableRequest.from_offset. Absent: one day.
 	KeepDeletionsMs *uint64 `protobuf:"varint,2,opt,name=keep_deletions_ms,json=keepDeletionsMs,proto3,oneof" json:"keep_deletions_ms,omitempty"`
 	// Rows without Record.ttl_ms expire at this age, including those that were written before it was set. 0: none.
-	// Absent: none, but SetTableLimits keeps the current one.
+	// Absent: none.
 	DefaultTtlMs *uint64 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
 	// Absent: CLEANUP_POLICY_COMPACT. SetTableLimits ignores it, and has a field of its own.
 	Cleanup *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
@@ -8740,7 +8913,7 @@ type TableLimits struct {
 
 func (x *TableLimits) Reset() {
 	*x = TableLimits{}
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8752,7 +8925,7 @@ func (x *TableLimits) String() string {
 func (*TableLimits) ProtoMessage() {}
 
 func (x *TableLimits) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[95]
+	mi := &file_quorate_v1_log_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8765,7 +8938,7 @@ func (x *TableLimits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableLimits.ProtoReflect.Descriptor instead.
 func (*TableLimits) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{95}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TableLimits) GetMaxBytes() uint64 {
@@ -8817,7 +8990,7 @@ type Cleanup struct {
 
 func (x *Cleanup) Reset() {
 	*x = Cleanup{}
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8829,7 +9002,7 @@ func (x *Cleanup) String() string {
 func (*Cleanup) ProtoMessage() {}
 
 func (x *Cleanup) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[96]
+	mi := &file_quorate_v1_log_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8842,7 +9015,7 @@ func (x *Cleanup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Cleanup.ProtoReflect.Descriptor instead.
 func (*Cleanup) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{96}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *Cleanup) GetPolicy() CleanupPolicy {
@@ -8885,7 +9058,7 @@ type CleanupChange struct {
 
 func (x *CleanupChange) Reset() {
 	*x = CleanupChange{}
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8897,7 +9070,7 @@ func (x *CleanupChange) String() string {
 func (*CleanupChange) ProtoMessage() {}
 
 func (x *CleanupChange) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[97]
+	mi := &file_quorate_v1_log_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8910,7 +9083,7 @@ func (x *CleanupChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CleanupChange.ProtoReflect.Descriptor instead.
 func (*CleanupChange) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{97}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CleanupChange) GetCleanup() *Cleanup {
@@ -8929,7 +9102,7 @@ func (x *CleanupChange) GetRetention() *Retention {
 
 type TableInfo struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Number of rows; at most 10 million.
+	// Number of stored rows, including expired ones that are not deleted yet; at most 10 million.
 	Keys uint64 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
 	// Size of their serialized records.
 	Bytes uint64 `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -8939,7 +9112,7 @@ type TableInfo struct {
 	Incomplete bool `protobuf:"varint,4,opt,name=incomplete,proto3" json:"incomplete,omitempty"`
 	// Number of rows that have Record.ttl_ms.
 	KeysWithTtl uint64 `protobuf:"varint,5,opt,name=keys_with_ttl,json=keysWithTtl,proto3" json:"keys_with_ttl,omitempty"`
-	// Rows stay past their time to live, as they do after a restore. See SetTableLimitsRequest.expiry.
+	// Expired rows are not deleted, as after a restore. They still read as absent. See SetTableLimitsRequest.expiry.
 	ExpiryOff bool `protobuf:"varint,6,opt,name=expiry_off,json=expiryOff,proto3" json:"expiry_off,omitempty"`
 	// Size of the values that a compacted topic keeps until the records that replaced them are compacted. They count in
 	// quotas, but not in `bytes`.
@@ -8950,7 +9123,7 @@ type TableInfo struct {
 
 func (x *TableInfo) Reset() {
 	*x = TableInfo{}
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8962,7 +9135,7 @@ func (x *TableInfo) String() string {
 func (*TableInfo) ProtoMessage() {}
 
 func (x *TableInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[98]
+	mi := &file_quorate_v1_log_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8975,7 +9148,7 @@ func (x *TableInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TableInfo.ProtoReflect.Descriptor instead.
 func (*TableInfo) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{98}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *TableInfo) GetKeys() uint64 {
@@ -9039,7 +9212,7 @@ type KeyFilter struct {
 
 func (x *KeyFilter) Reset() {
 	*x = KeyFilter{}
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9051,7 +9224,7 @@ func (x *KeyFilter) String() string {
 func (*KeyFilter) ProtoMessage() {}
 
 func (x *KeyFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[99]
+	mi := &file_quorate_v1_log_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9064,7 +9237,7 @@ func (x *KeyFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeyFilter.ProtoReflect.Descriptor instead.
 func (*KeyFilter) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{99}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *KeyFilter) GetKeys() [][]byte {
@@ -9095,7 +9268,7 @@ type GetKeysRequest struct {
 
 func (x *GetKeysRequest) Reset() {
 	*x = GetKeysRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9107,7 +9280,7 @@ func (x *GetKeysRequest) String() string {
 func (*GetKeysRequest) ProtoMessage() {}
 
 func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[100]
+	mi := &file_quorate_v1_log_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9120,7 +9293,7 @@ func (x *GetKeysRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysRequest.ProtoReflect.Descriptor instead.
 func (*GetKeysRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{100}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *GetKeysRequest) GetLog() string {
@@ -9154,9 +9327,9 @@ func (x *GetKeysRequest) GetIncarnation() uint64 {
 type GetKeysResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Header *ReadHeader            `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`
-	// In the order of the request. Keys without a row are left out.
+	// In the order of the request. Keys without a row, or with an expired one, are left out.
 	Rows []*Row `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
-	// The offset of the newest deletion among the keys without a row, if the table remembers one.
+	// The offset of the newest deletion or expired row among the keys without a row, if the table remembers one.
 	NewestDeletion *uint64 `protobuf:"varint,3,opt,name=newest_deletion,json=newestDeletion,proto3,oneof" json:"newest_deletion,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -9164,7 +9337,7 @@ type GetKeysResponse struct {
 
 func (x *GetKeysResponse) Reset() {
 	*x = GetKeysResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9176,7 +9349,7 @@ func (x *GetKeysResponse) String() string {
 func (*GetKeysResponse) ProtoMessage() {}
 
 func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[101]
+	mi := &file_quorate_v1_log_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9189,7 +9362,7 @@ func (x *GetKeysResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetKeysResponse.ProtoReflect.Descriptor instead.
 func (*GetKeysResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{101}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GetKeysResponse) GetHeader() *ReadHeader {
@@ -9228,9 +9401,9 @@ type ScanTableRequest struct {
 	Consistency *Consistency `protobuf:"bytes,6,opt,name=consistency,proto3" json:"consistency,omitempty"`
 	// Read the table only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,7,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// Present: the rows from this offset on, sorted by offset, with the deletions that the table remembers. Not together
-	// with `prefix`, `from_key` or `to_key`. A compacted topic also shows a replaced row that is below the log's start,
-	// until its successor is trimmed too.
+	// Present: the rows from this offset on, sorted by offset, with the deletions that the table remembers and the
+	// expired rows that it still stores. Not together with `prefix`, `from_key` or `to_key`. A compacted topic also shows a
+	// replaced row that is below the log's start, until its successor is trimmed too.
 	FromOffset *uint64 `protobuf:"varint,8,opt,name=from_offset,json=fromOffset,proto3,oneof" json:"from_offset,omitempty"`
 	// Stop when the serialized records of the rows have reached this size. At least one row is sent. 0: no limit.
 	MaxBytes uint64 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
@@ -9246,7 +9419,7 @@ type ScanTableRequest struct {
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9258,7 +9431,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[102]
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9271,7 +9444,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{102}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -9372,7 +9545,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9384,7 +9557,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9397,7 +9570,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -9442,7 +9615,7 @@ type RowBatch struct {
 
 func (x *RowBatch) Reset() {
 	*x = RowBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9454,7 +9627,7 @@ func (x *RowBatch) String() string {
 func (*RowBatch) ProtoMessage() {}
 
 func (x *RowBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9467,7 +9640,7 @@ func (x *RowBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowBatch.ProtoReflect.Descriptor instead.
 func (*RowBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RowBatch) GetRecords() []byte {
@@ -9510,7 +9683,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9522,7 +9695,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9535,7 +9708,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -9605,7 +9778,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[106]
+	mi := &file_quorate_v1_log_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9617,7 +9790,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[106]
+	mi := &file_quorate_v1_log_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9630,7 +9803,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{106}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -9676,23 +9849,26 @@ func (x *DeleteRowsResponse) GetStamp() *Stamp {
 }
 
 type SetTableLimitsRequest struct {
-	state  protoimpl.MessageState `protogen:"open.v1"`
-	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Limits *TableLimits           `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The limits to set. Those that it leaves out stay as they are.
+	Limits *TableLimits `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
 	// Change the table only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
 	// Makes the log a table if it is none. Its records then get their rows in the background. Of `limits`, only
 	// `keep_deletions_ms` counts.
 	Cleanup *CleanupChange `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
-	// Turns the expiry of rows on or off, also in an unfinished restore, and changes nothing else.
-	Expiry        *bool `protobuf:"varint,5,opt,name=expiry,proto3,oneof" json:"expiry,omitempty"`
+	// Turns the deletion of expired rows on or off, also in an unfinished restore, and changes nothing else.
+	Expiry *bool `protobuf:"varint,5,opt,name=expiry,proto3,oneof" json:"expiry,omitempty"`
+	// The limits to remove. Not with `cleanup` or `expiry`.
+	Unset         *UnsetLimits `protobuf:"bytes,6,opt,name=unset,proto3" json:"unset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[107]
+	mi := &file_quorate_v1_log_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9704,7 +9880,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[107]
+	mi := &file_quorate_v1_log_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9717,7 +9893,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{107}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -9755,6 +9931,13 @@ func (x *SetTableLimitsRequest) GetExpiry() bool {
 	return false
 }
 
+func (x *SetTableLimitsRequest) GetUnset() *UnsetLimits {
+	if x != nil {
+		return x.Unset
+	}
+	return nil
+}
+
 type SetTableLimitsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Log   *LogInfo               `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
@@ -9767,7 +9950,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[108]
+	mi := &file_quorate_v1_log_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9779,7 +9962,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[108]
+	mi := &file_quorate_v1_log_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9792,7 +9975,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{108}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -9866,7 +10049,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[109]
+	mi := &file_quorate_v1_log_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9878,7 +10061,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[109]
+	mi := &file_quorate_v1_log_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9891,7 +10074,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{109}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -10233,7 +10416,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"_max_bytesB\x0e\n" +
 	"\f_max_recordsB\x11\n" +
-	"\x0f_delete_idle_ms\"x\n" +
+	"\x0f_delete_idle_ms\"<\n" +
+	"\vUnsetLimits\x12-\n" +
+	"\x06limits\x18\x01 \x03(\x0e2\x15.quorate.v1.LimitKindR\x06limits\"x\n" +
 	"\tReadLevel\x12'\n" +
 	"\x05level\x18\x01 \x01(\x0e2\x11.quorate.v1.LevelR\x05level\x12-\n" +
 	"\x10max_staleness_ms\x18\x02 \x01(\x04H\x00R\x0emaxStalenessMs\x88\x01\x01B\x13\n" +
@@ -10339,12 +10524,13 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x15SetAttributesResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xae\x01\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xdd\x01\n" +
 	"\x13SetRetentionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x17\n" +
-	"\adry_run\x18\x04 \x01(\bR\x06dryRunB\x0e\n" +
+	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12-\n" +
+	"\x05unset\x18\x05 \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unsetB\x0e\n" +
 	"\f_incarnation\"\x89\x02\n" +
 	"\x14SetRetentionResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12*\n" +
@@ -10477,7 +10663,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\fstart_offset\x18\x03 \x01(\x04R\vstartOffset\x12\x1f\n" +
 	"\vnext_offset\x18\x04 \x01(\x04R\n" +
 	"nextOffset\x12.\n" +
-	"\x06cursor\x18\x05 \x01(\v2\x16.quorate.v1.CursorInfoR\x06cursor\"\xa1\x04\n" +
+	"\x06cursor\x18\x05 \x01(\v2\x16.quorate.v1.CursorInfoR\x06cursor\"\xda\x04\n" +
 	"\n" +
 	"CursorInfo\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12*\n" +
@@ -10494,7 +10680,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\fdead_letters\x18\v \x01(\x04R\vdeadLetters\x12&\n" +
 	"\x0fdead_letter_log\x18\f \x01(\tR\rdeadLetterLog\x120\n" +
 	"\x06commit\x18\r \x01(\v2\x18.quorate.v1.CursorCommitR\x06commit\x12*\n" +
-	"\x04jobs\x18\x0e \x01(\v2\x16.quorate.v1.CursorJobsR\x04jobsB\f\n" +
+	"\x04jobs\x18\x0e \x01(\v2\x16.quorate.v1.CursorJobsR\x04jobs\x12\x14\n" +
+	"\x05owner\x18\x0f \x01(\tR\x05owner\x12!\n" +
+	"\flapsed_owner\x18\x10 \x01(\tR\vlapsedOwnerB\f\n" +
 	"\n" +
 	"_oldest_ms\"j\n" +
 	"\n" +
@@ -10515,15 +10703,17 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x05leave\x18\x06 \x01(\bR\x05leave\"O\n" +
 	"\x17AssignPartitionResponse\x12\x1a\n" +
 	"\bassigned\x18\x01 \x01(\bR\bassigned\x12\x18\n" +
-	"\aworkers\x18\x02 \x01(\rR\aworkers\"\xf3\x01\n" +
+	"\aworkers\x18\x02 \x01(\rR\aworkers\"\x98\x02\n" +
 	"\x13CommitCursorRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x120\n" +
 	"\x06commit\x18\x04 \x01(\v2\x18.quorate.v1.CursorCommitR\x06commit\x12\x14\n" +
 	"\x05state\x18\x05 \x01(\fR\x05state\x123\n" +
-	"\adecided\x18\x06 \x01(\v2\x19.quorate.v1.DecidedCommitR\adecidedB\x0e\n" +
-	"\f_incarnation\"N\n" +
+	"\adecided\x18\x06 \x01(\v2\x19.quorate.v1.DecidedCommitR\adecided\x12\x19\n" +
+	"\x05owner\x18\a \x01(\tH\x01R\x05owner\x88\x01\x01B\x0e\n" +
+	"\f_incarnationB\b\n" +
+	"\x06_owner\"N\n" +
 	"\rDecidedCommit\x12*\n" +
 	"\x0ereplaces_epoch\x18\x01 \x01(\x04H\x00R\rreplacesEpoch\x88\x01\x01B\x11\n" +
 	"\x0f_replaces_epoch\"[\n" +
@@ -10541,14 +10731,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"max_age_ms\x18\x02 \x01(\x04H\x01R\bmaxAgeMs\x88\x01\x01B\f\n" +
 	"\n" +
 	"_max_bytesB\r\n" +
-	"\v_max_age_ms\"\xf4\x01\n" +
+	"\v_max_age_ms\"\xa3\x02\n" +
 	"\x10SetCursorRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12*\n" +
 	"\x04mode\x18\x04 \x01(\x0e2\x16.quorate.v1.CursorModeR\x04mode\x12'\n" +
 	"\x02to\x18\x05 \x01(\v2\x17.quorate.v1.CursorPlaceR\x02to\x12*\n" +
-	"\x04hold\x18\x06 \x01(\v2\x16.quorate.v1.CursorHoldR\x04holdB\x0e\n" +
+	"\x04hold\x18\x06 \x01(\v2\x16.quorate.v1.CursorHoldR\x04hold\x12-\n" +
+	"\x05unset\x18\a \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unsetB\x0e\n" +
 	"\f_incarnation\"\x88\x01\n" +
 	"\x11SetCursorResponse\x12.\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x16.quorate.v1.CursorInfoR\x06cursor\x12\x1a\n" +
@@ -10579,7 +10770,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1b\n" +
-	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xe6\x06\n" +
+	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xa4\a\n" +
 	"\n" +
 	"ReadHeader\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
@@ -10609,10 +10800,12 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\n" +
 	"partitions\x18\x17 \x01(\rR\n" +
 	"partitions\x12'\n" +
-	"\x0fskips_compacted\x18\x18 \x01(\bR\x0eskipsCompactedB\t\n" +
+	"\x0fskips_compacted\x18\x18 \x01(\bR\x0eskipsCompacted\x12)\n" +
+	"\x0edefault_ttl_ms\x18\x19 \x01(\x04H\x02R\fdefaultTtlMs\x88\x01\x01B\t\n" +
 	"\a_age_msB\f\n" +
 	"\n" +
-	"_rows_from\"\x99\x01\n" +
+	"_rows_fromB\x11\n" +
+	"\x0f_default_ttl_ms\"\x99\x01\n" +
 	"\bReadFrom\x12\x18\n" +
 	"\x06offset\x18\x01 \x01(\x04H\x00R\x06offset\x12#\n" +
 	"\ftimestamp_ms\x18\x02 \x01(\x04H\x00R\vtimestampMs\x12\x14\n" +
@@ -10840,13 +11033,14 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\x06 \x01(\v2\x11.quorate.v1.StampR\x05stampB\v\n" +
-	"\t_next_key\"\xf0\x01\n" +
+	"\t_next_key\"\x9f\x02\n" +
 	"\x15SetTableLimitsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x123\n" +
 	"\acleanup\x18\x04 \x01(\v2\x19.quorate.v1.CleanupChangeR\acleanup\x12\x1b\n" +
-	"\x06expiry\x18\x05 \x01(\bH\x01R\x06expiry\x88\x01\x01B\x0e\n" +
+	"\x06expiry\x18\x05 \x01(\bH\x01R\x06expiry\x88\x01\x01\x12-\n" +
+	"\x05unset\x18\x06 \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unsetB\x0e\n" +
 	"\f_incarnationB\t\n" +
 	"\a_expiry\"\x84\x01\n" +
 	"\x16SetTableLimitsResponse\x12%\n" +
@@ -10903,7 +11097,17 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x06OnFull\x12\x17\n" +
 	"\x13ON_FULL_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13ON_FULL_TRIM_OLDEST\x10\x01\x12\x1a\n" +
-	"\x16ON_FULL_REFUSE_APPENDS\x10\x02*Z\n" +
+	"\x16ON_FULL_REFUSE_APPENDS\x10\x02*\x8f\x02\n" +
+	"\tLimitKind\x12\x1a\n" +
+	"\x16LIMIT_KIND_UNSPECIFIED\x10\x00\x12\x16\n" +
+	"\x12LIMIT_KIND_MAX_AGE\x10\x01\x12\x18\n" +
+	"\x14LIMIT_KIND_MAX_BYTES\x10\x02\x12\x1a\n" +
+	"\x16LIMIT_KIND_MAX_RECORDS\x10\x03\x12\x1f\n" +
+	"\x1bLIMIT_KIND_REFUSE_WHEN_FULL\x10\x04\x12\x1a\n" +
+	"\x16LIMIT_KIND_DELETE_IDLE\x10\x05\x12 \n" +
+	"\x1cLIMIT_KIND_TRIM_ACKNOWLEDGED\x10\x06\x12\x1d\n" +
+	"\x19LIMIT_KIND_KEEP_DELETIONS\x10\a\x12\x1a\n" +
+	"\x16LIMIT_KIND_DEFAULT_TTL\x10\b*Z\n" +
 	"\n" +
 	"CursorMode\x12\x1b\n" +
 	"\x17CURSOR_MODE_UNSPECIFIED\x10\x00\x12\x17\n" +
@@ -11051,361 +11255,367 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 	return file_quorate_v1_log_proto_rawDescData
 }
 
-var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 14)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 110)
+var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
 	(Ack)(0),                        // 1: quorate.v1.Ack
 	(OnFull)(0),                     // 2: quorate.v1.OnFull
-	(CursorMode)(0),                 // 3: quorate.v1.CursorMode
-	(Level)(0),                      // 4: quorate.v1.Level
-	(OnUnmet)(0),                    // 5: quorate.v1.OnUnmet
-	(Role)(0),                       // 6: quorate.v1.Role
-	(ReadMethod)(0),                 // 7: quorate.v1.ReadMethod
-	(CallRead)(0),                   // 8: quorate.v1.CallRead
-	(CleanupPolicy)(0),              // 9: quorate.v1.CleanupPolicy
-	(Effect)(0),                     // 10: quorate.v1.Effect
-	(ErrorKind)(0),                  // 11: quorate.v1.ErrorKind
-	(ErrorReason)(0),                // 12: quorate.v1.ErrorReason
-	(ArchiveFailure)(0),             // 13: quorate.v1.ArchiveFailure
-	(*Record)(nil),                  // 14: quorate.v1.Record
-	(*Header)(nil),                  // 15: quorate.v1.Header
-	(*RecordBatch)(nil),             // 16: quorate.v1.RecordBatch
-	(*Producer)(nil),                // 17: quorate.v1.Producer
-	(*RecordSequence)(nil),          // 18: quorate.v1.RecordSequence
-	(*AppendConditions)(nil),        // 19: quorate.v1.AppendConditions
-	(*KeyCondition)(nil),            // 20: quorate.v1.KeyCondition
-	(*Packed)(nil),                  // 21: quorate.v1.Packed
-	(*AppendPart)(nil),              // 22: quorate.v1.AppendPart
-	(*AppendRequest)(nil),           // 23: quorate.v1.AppendRequest
-	(*AppendResponse)(nil),          // 24: quorate.v1.AppendResponse
-	(*AppendedPart)(nil),            // 25: quorate.v1.AppendedPart
-	(*AppendStreamRequest)(nil),     // 26: quorate.v1.AppendStreamRequest
-	(*AppendStreamResponse)(nil),    // 27: quorate.v1.AppendStreamResponse
-	(*AppendMultiRequest)(nil),      // 28: quorate.v1.AppendMultiRequest
-	(*AppendMultiResponse)(nil),     // 29: quorate.v1.AppendMultiResponse
-	(*Stamp)(nil),                   // 30: quorate.v1.Stamp
-	(*LogInfo)(nil),                 // 31: quorate.v1.LogInfo
-	(*StorageQuota)(nil),            // 32: quorate.v1.StorageQuota
-	(*Ancestor)(nil),                // 33: quorate.v1.Ancestor
-	(*Attributes)(nil),              // 34: quorate.v1.Attributes
-	(*Attribute)(nil),               // 35: quorate.v1.Attribute
-	(*Retention)(nil),               // 36: quorate.v1.Retention
-	(*ReadLevel)(nil),               // 37: quorate.v1.ReadLevel
-	(*CreateLogRequest)(nil),        // 38: quorate.v1.CreateLogRequest
-	(*CreateLogResponse)(nil),       // 39: quorate.v1.CreateLogResponse
-	(*DescribeLogRequest)(nil),      // 40: quorate.v1.DescribeLogRequest
-	(*DescribeLogResponse)(nil),     // 41: quorate.v1.DescribeLogResponse
-	(*ListLogsRequest)(nil),         // 42: quorate.v1.ListLogsRequest
-	(*ListLogsResponse)(nil),        // 43: quorate.v1.ListLogsResponse
-	(*TrimLogRequest)(nil),          // 44: quorate.v1.TrimLogRequest
-	(*TrimLogResponse)(nil),         // 45: quorate.v1.TrimLogResponse
-	(*DeleteLogRequest)(nil),        // 46: quorate.v1.DeleteLogRequest
-	(*DeleteLogResponse)(nil),       // 47: quorate.v1.DeleteLogResponse
-	(*FenceRequest)(nil),            // 48: quorate.v1.FenceRequest
-	(*FenceResponse)(nil),           // 49: quorate.v1.FenceResponse
-	(*EndProducerRequest)(nil),      // 50: quorate.v1.EndProducerRequest
-	(*EndProducerResponse)(nil),     // 51: quorate.v1.EndProducerResponse
-	(*SetReadLevelRequest)(nil),     // 52: quorate.v1.SetReadLevelRequest
-	(*SetReadLevelResponse)(nil),    // 53: quorate.v1.SetReadLevelResponse
-	(*SetAttributesRequest)(nil),    // 54: quorate.v1.SetAttributesRequest
-	(*SetAttributesResponse)(nil),   // 55: quorate.v1.SetAttributesResponse
-	(*SetRetentionRequest)(nil),     // 56: quorate.v1.SetRetentionRequest
-	(*SetRetentionResponse)(nil),    // 57: quorate.v1.SetRetentionResponse
-	(*CursorPlace)(nil),             // 58: quorate.v1.CursorPlace
-	(*NewCursor)(nil),               // 59: quorate.v1.NewCursor
-	(*ClaimRequest)(nil),            // 60: quorate.v1.ClaimRequest
-	(*ClaimResponse)(nil),           // 61: quorate.v1.ClaimResponse
-	(*HandedSpan)(nil),              // 62: quorate.v1.HandedSpan
-	(*MissedSpan)(nil),              // 63: quorate.v1.MissedSpan
-	(*OffsetSpan)(nil),              // 64: quorate.v1.OffsetSpan
-	(*Acknowledgement)(nil),         // 65: quorate.v1.Acknowledgement
-	(*AcknowledgeRequest)(nil),      // 66: quorate.v1.AcknowledgeRequest
-	(*AcknowledgeResponse)(nil),     // 67: quorate.v1.AcknowledgeResponse
-	(*DescribeCursorsRequest)(nil),  // 68: quorate.v1.DescribeCursorsRequest
-	(*DescribeCursorsResponse)(nil), // 69: quorate.v1.DescribeCursorsResponse
-	(*ListCursorsRequest)(nil),      // 70: quorate.v1.ListCursorsRequest
-	(*ListCursorsResponse)(nil),     // 71: quorate.v1.ListCursorsResponse
-	(*ListedCursor)(nil),            // 72: quorate.v1.ListedCursor
-	(*CursorInfo)(nil),              // 73: quorate.v1.CursorInfo
-	(*CursorJobs)(nil),              // 74: quorate.v1.CursorJobs
-	(*CursorCommit)(nil),            // 75: quorate.v1.CursorCommit
-	(*AssignPartitionRequest)(nil),  // 76: quorate.v1.AssignPartitionRequest
-	(*AssignPartitionResponse)(nil), // 77: quorate.v1.AssignPartitionResponse
-	(*CommitCursorRequest)(nil),     // 78: quorate.v1.CommitCursorRequest
-	(*DecidedCommit)(nil),           // 79: quorate.v1.DecidedCommit
-	(*CommitCursorResponse)(nil),    // 80: quorate.v1.CommitCursorResponse
-	(*CursorClaim)(nil),             // 81: quorate.v1.CursorClaim
-	(*CursorHold)(nil),              // 82: quorate.v1.CursorHold
-	(*SetCursorRequest)(nil),        // 83: quorate.v1.SetCursorRequest
-	(*SetCursorResponse)(nil),       // 84: quorate.v1.SetCursorResponse
-	(*DeleteCursorRequest)(nil),     // 85: quorate.v1.DeleteCursorRequest
-	(*DeleteCursorResponse)(nil),    // 86: quorate.v1.DeleteCursorResponse
-	(*Consistency)(nil),             // 87: quorate.v1.Consistency
-	(*Bookmark)(nil),                // 88: quorate.v1.Bookmark
-	(*LeaderHint)(nil),              // 89: quorate.v1.LeaderHint
-	(*ReadHeader)(nil),              // 90: quorate.v1.ReadHeader
-	(*ReadFrom)(nil),                // 91: quorate.v1.ReadFrom
-	(*ReadRequest)(nil),             // 92: quorate.v1.ReadRequest
-	(*ReadManyRequest)(nil),         // 93: quorate.v1.ReadManyRequest
-	(*TaggedRead)(nil),              // 94: quorate.v1.TaggedRead
-	(*SmallCall)(nil),               // 95: quorate.v1.SmallCall
-	(*SmallAnswer)(nil),             // 96: quorate.v1.SmallAnswer
-	(*ReadManyResponse)(nil),        // 97: quorate.v1.ReadManyResponse
-	(*ReadAnswer)(nil),              // 98: quorate.v1.ReadAnswer
-	(*TailRequest)(nil),             // 99: quorate.v1.TailRequest
-	(*TailManyRequest)(nil),         // 100: quorate.v1.TailManyRequest
-	(*TaggedTail)(nil),              // 101: quorate.v1.TaggedTail
-	(*TailCredit)(nil),              // 102: quorate.v1.TailCredit
-	(*TailManyResponse)(nil),        // 103: quorate.v1.TailManyResponse
-	(*TailAnswer)(nil),              // 104: quorate.v1.TailAnswer
-	(*GroupProof)(nil),              // 105: quorate.v1.GroupProof
-	(*ReadResponse)(nil),            // 106: quorate.v1.ReadResponse
-	(*StoredBatch)(nil),             // 107: quorate.v1.StoredBatch
-	(*Row)(nil),                     // 108: quorate.v1.Row
-	(*TableLimits)(nil),             // 109: quorate.v1.TableLimits
-	(*Cleanup)(nil),                 // 110: quorate.v1.Cleanup
-	(*CleanupChange)(nil),           // 111: quorate.v1.CleanupChange
-	(*TableInfo)(nil),               // 112: quorate.v1.TableInfo
-	(*KeyFilter)(nil),               // 113: quorate.v1.KeyFilter
-	(*GetKeysRequest)(nil),          // 114: quorate.v1.GetKeysRequest
-	(*GetKeysResponse)(nil),         // 115: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 116: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 117: quorate.v1.ScanTableResponse
-	(*RowBatch)(nil),                // 118: quorate.v1.RowBatch
-	(*DeleteRowsRequest)(nil),       // 119: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 120: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 121: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 122: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 123: quorate.v1.ErrorDetail
+	(LimitKind)(0),                  // 3: quorate.v1.LimitKind
+	(CursorMode)(0),                 // 4: quorate.v1.CursorMode
+	(Level)(0),                      // 5: quorate.v1.Level
+	(OnUnmet)(0),                    // 6: quorate.v1.OnUnmet
+	(Role)(0),                       // 7: quorate.v1.Role
+	(ReadMethod)(0),                 // 8: quorate.v1.ReadMethod
+	(CallRead)(0),                   // 9: quorate.v1.CallRead
+	(CleanupPolicy)(0),              // 10: quorate.v1.CleanupPolicy
+	(Effect)(0),                     // 11: quorate.v1.Effect
+	(ErrorKind)(0),                  // 12: quorate.v1.ErrorKind
+	(ErrorReason)(0),                // 13: quorate.v1.ErrorReason
+	(ArchiveFailure)(0),             // 14: quorate.v1.ArchiveFailure
+	(*Record)(nil),                  // 15: quorate.v1.Record
+	(*Header)(nil),                  // 16: quorate.v1.Header
+	(*RecordBatch)(nil),             // 17: quorate.v1.RecordBatch
+	(*Producer)(nil),                // 18: quorate.v1.Producer
+	(*RecordSequence)(nil),          // 19: quorate.v1.RecordSequence
+	(*AppendConditions)(nil),        // 20: quorate.v1.AppendConditions
+	(*KeyCondition)(nil),            // 21: quorate.v1.KeyCondition
+	(*Packed)(nil),                  // 22: quorate.v1.Packed
+	(*AppendPart)(nil),              // 23: quorate.v1.AppendPart
+	(*AppendRequest)(nil),           // 24: quorate.v1.AppendRequest
+	(*AppendResponse)(nil),          // 25: quorate.v1.AppendResponse
+	(*AppendedPart)(nil),            // 26: quorate.v1.AppendedPart
+	(*AppendStreamRequest)(nil),     // 27: quorate.v1.AppendStreamRequest
+	(*AppendStreamResponse)(nil),    // 28: quorate.v1.AppendStreamResponse
+	(*AppendMultiRequest)(nil),      // 29: quorate.v1.AppendMultiRequest
+	(*AppendMultiResponse)(nil),     // 30: quorate.v1.AppendMultiResponse
+	(*Stamp)(nil),                   // 31: quorate.v1.Stamp
+	(*LogInfo)(nil),                 // 32: quorate.v1.LogInfo
+	(*StorageQuota)(nil),            // 33: quorate.v1.StorageQuota
+	(*Ancestor)(nil),                // 34: quorate.v1.Ancestor
+	(*Attributes)(nil),              // 35: quorate.v1.Attributes
+	(*Attribute)(nil),               // 36: quorate.v1.Attribute
+	(*Retention)(nil),               // 37: quorate.v1.Retention
+	(*UnsetLimits)(nil),             // 38: quorate.v1.UnsetLimits
+	(*ReadLevel)(nil),               // 39: quorate.v1.ReadLevel
+	(*CreateLogRequest)(nil),        // 40: quorate.v1.CreateLogRequest
+	(*CreateLogResponse)(nil),       // 41: quorate.v1.CreateLogResponse
+	(*DescribeLogRequest)(nil),      // 42: quorate.v1.DescribeLogRequest
+	(*DescribeLogResponse)(nil),     // 43: quorate.v1.DescribeLogResponse
+	(*ListLogsRequest)(nil),         // 44: quorate.v1.ListLogsRequest
+	(*ListLogsResponse)(nil),        // 45: quorate.v1.ListLogsResponse
+	(*TrimLogRequest)(nil),          // 46: quorate.v1.TrimLogRequest
+	(*TrimLogResponse)(nil),         // 47: quorate.v1.TrimLogResponse
+	(*DeleteLogRequest)(nil),        // 48: quorate.v1.DeleteLogRequest
+	(*DeleteLogResponse)(nil),       // 49: quorate.v1.DeleteLogResponse
+	(*FenceRequest)(nil),            // 50: quorate.v1.FenceRequest
+	(*FenceResponse)(nil),           // 51: quorate.v1.FenceResponse
+	(*EndProducerRequest)(nil),      // 52: quorate.v1.EndProducerRequest
+	(*EndProducerResponse)(nil),     // 53: quorate.v1.EndProducerResponse
+	(*SetReadLevelRequest)(nil),     // 54: quorate.v1.SetReadLevelRequest
+	(*SetReadLevelResponse)(nil),    // 55: quorate.v1.SetReadLevelResponse
+	(*SetAttributesRequest)(nil),    // 56: quorate.v1.SetAttributesRequest
+	(*SetAttributesResponse)(nil),   // 57: quorate.v1.SetAttributesResponse
+	(*SetRetentionRequest)(nil),     // 58: quorate.v1.SetRetentionRequest
+	(*SetRetentionResponse)(nil),    // 59: quorate.v1.SetRetentionResponse
+	(*CursorPlace)(nil),             // 60: quorate.v1.CursorPlace
+	(*NewCursor)(nil),               // 61: quorate.v1.NewCursor
+	(*ClaimRequest)(nil),            // 62: quorate.v1.ClaimRequest
+	(*ClaimResponse)(nil),           // 63: quorate.v1.ClaimResponse
+	(*HandedSpan)(nil),              // 64: quorate.v1.HandedSpan
+	(*MissedSpan)(nil),              // 65: quorate.v1.MissedSpan
+	(*OffsetSpan)(nil),              // 66: quorate.v1.OffsetSpan
+	(*Acknowledgement)(nil),         // 67: quorate.v1.Acknowledgement
+	(*AcknowledgeRequest)(nil),      // 68: quorate.v1.AcknowledgeRequest
+	(*AcknowledgeResponse)(nil),     // 69: quorate.v1.AcknowledgeResponse
+	(*DescribeCursorsRequest)(nil),  // 70: quorate.v1.DescribeCursorsRequest
+	(*DescribeCursorsResponse)(nil), // 71: quorate.v1.DescribeCursorsResponse
+	(*ListCursorsRequest)(nil),      // 72: quorate.v1.ListCursorsRequest
+	(*ListCursorsResponse)(nil),     // 73: quorate.v1.ListCursorsResponse
+	(*ListedCursor)(nil),            // 74: quorate.v1.ListedCursor
+	(*CursorInfo)(nil),              // 75: quorate.v1.CursorInfo
+	(*CursorJobs)(nil),              // 76: quorate.v1.CursorJobs
+	(*CursorCommit)(nil),            // 77: quorate.v1.CursorCommit
+	(*AssignPartitionRequest)(nil),  // 78: quorate.v1.AssignPartitionRequest
+	(*AssignPartitionResponse)(nil), // 79: quorate.v1.AssignPartitionResponse
+	(*CommitCursorRequest)(nil),     // 80: quorate.v1.CommitCursorRequest
+	(*DecidedCommit)(nil),           // 81: quorate.v1.DecidedCommit
+	(*CommitCursorResponse)(nil),    // 82: quorate.v1.CommitCursorResponse
+	(*CursorClaim)(nil),             // 83: quorate.v1.CursorClaim
+	(*CursorHold)(nil),              // 84: quorate.v1.CursorHold
+	(*SetCursorRequest)(nil),        // 85: quorate.v1.SetCursorRequest
+	(*SetCursorResponse)(nil),       // 86: quorate.v1.SetCursorResponse
+	(*DeleteCursorRequest)(nil),     // 87: quorate.v1.DeleteCursorRequest
+	(*DeleteCursorResponse)(nil),    // 88: quorate.v1.DeleteCursorResponse
+	(*Consistency)(nil),             // 89: quorate.v1.Consistency
+	(*Bookmark)(nil),                // 90: quorate.v1.Bookmark
+	(*LeaderHint)(nil),              // 91: quorate.v1.LeaderHint
+	(*ReadHeader)(nil),              // 92: quorate.v1.ReadHeader
+	(*ReadFrom)(nil),                // 93: quorate.v1.ReadFrom
+	(*ReadRequest)(nil),             // 94: quorate.v1.ReadRequest
+	(*ReadManyRequest)(nil),         // 95: quorate.v1.ReadManyRequest
+	(*TaggedRead)(nil),              // 96: quorate.v1.TaggedRead
+	(*SmallCall)(nil),               // 97: quorate.v1.SmallCall
+	(*SmallAnswer)(nil),             // 98: quorate.v1.SmallAnswer
+	(*ReadManyResponse)(nil),        // 99: quorate.v1.ReadManyResponse
+	(*ReadAnswer)(nil),              // 100: quorate.v1.ReadAnswer
+	(*TailRequest)(nil),             // 101: quorate.v1.TailRequest
+	(*TailManyRequest)(nil),         // 102: quorate.v1.TailManyRequest
+	(*TaggedTail)(nil),              // 103: quorate.v1.TaggedTail
+	(*TailCredit)(nil),              // 104: quorate.v1.TailCredit
+	(*TailManyResponse)(nil),        // 105: quorate.v1.TailManyResponse
+	(*TailAnswer)(nil),              // 106: quorate.v1.TailAnswer
+	(*GroupProof)(nil),              // 107: quorate.v1.GroupProof
+	(*ReadResponse)(nil),            // 108: quorate.v1.ReadResponse
+	(*StoredBatch)(nil),             // 109: quorate.v1.StoredBatch
+	(*Row)(nil),                     // 110: quorate.v1.Row
+	(*TableLimits)(nil),             // 111: quorate.v1.TableLimits
+	(*Cleanup)(nil),                 // 112: quorate.v1.Cleanup
+	(*CleanupChange)(nil),           // 113: quorate.v1.CleanupChange
+	(*TableInfo)(nil),               // 114: quorate.v1.TableInfo
+	(*KeyFilter)(nil),               // 115: quorate.v1.KeyFilter
+	(*GetKeysRequest)(nil),          // 116: quorate.v1.GetKeysRequest
+	(*GetKeysResponse)(nil),         // 117: quorate.v1.GetKeysResponse
+	(*ScanTableRequest)(nil),        // 118: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 119: quorate.v1.ScanTableResponse
+	(*RowBatch)(nil),                // 120: quorate.v1.RowBatch
+	(*DeleteRowsRequest)(nil),       // 121: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 122: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 123: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 124: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 125: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
-	15,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
-	14,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
-	18,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
-	17,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
-	20,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
+	16,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
+	15,  // 1: quorate.v1.RecordBatch.records:type_name -> quorate.v1.Record
+	19,  // 2: quorate.v1.Producer.counts_records:type_name -> quorate.v1.RecordSequence
+	18,  // 3: quorate.v1.AppendConditions.producer:type_name -> quorate.v1.Producer
+	21,  // 4: quorate.v1.AppendConditions.keys:type_name -> quorate.v1.KeyCondition
 	0,   // 5: quorate.v1.Packed.packing:type_name -> quorate.v1.Packing
-	14,  // 6: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
-	19,  // 7: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
-	21,  // 8: quorate.v1.AppendPart.packed:type_name -> quorate.v1.Packed
-	22,  // 9: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
+	15,  // 6: quorate.v1.AppendPart.records:type_name -> quorate.v1.Record
+	20,  // 7: quorate.v1.AppendPart.conditions:type_name -> quorate.v1.AppendConditions
+	22,  // 8: quorate.v1.AppendPart.packed:type_name -> quorate.v1.Packed
+	23,  // 9: quorate.v1.AppendRequest.part:type_name -> quorate.v1.AppendPart
 	1,   // 10: quorate.v1.AppendRequest.ack:type_name -> quorate.v1.Ack
-	25,  // 11: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
-	30,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
-	23,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
-	24,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	123, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
-	22,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
+	26,  // 11: quorate.v1.AppendResponse.part:type_name -> quorate.v1.AppendedPart
+	31,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
+	24,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
+	25,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
+	125, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	23,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
-	65,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
-	25,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
-	30,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
-	37,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
-	36,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
-	112, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
-	34,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
-	33,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
-	32,  // 26: quorate.v1.LogInfo.quota:type_name -> quorate.v1.StorageQuota
-	35,  // 27: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
+	67,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
+	26,  // 19: quorate.v1.AppendMultiResponse.parts:type_name -> quorate.v1.AppendedPart
+	31,  // 20: quorate.v1.AppendMultiResponse.stamp:type_name -> quorate.v1.Stamp
+	39,  // 21: quorate.v1.LogInfo.read_level:type_name -> quorate.v1.ReadLevel
+	37,  // 22: quorate.v1.LogInfo.retention:type_name -> quorate.v1.Retention
+	114, // 23: quorate.v1.LogInfo.table:type_name -> quorate.v1.TableInfo
+	35,  // 24: quorate.v1.LogInfo.attributes:type_name -> quorate.v1.Attributes
+	34,  // 25: quorate.v1.LogInfo.lineage:type_name -> quorate.v1.Ancestor
+	33,  // 26: quorate.v1.LogInfo.quota:type_name -> quorate.v1.StorageQuota
+	36,  // 27: quorate.v1.Attributes.entries:type_name -> quorate.v1.Attribute
 	2,   // 28: quorate.v1.Retention.on_full:type_name -> quorate.v1.OnFull
-	4,   // 29: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
-	37,  // 30: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
-	36,  // 31: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
-	109, // 32: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
-	34,  // 33: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
-	31,  // 34: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 35: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
-	87,  // 36: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
-	31,  // 37: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
-	90,  // 38: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
-	87,  // 39: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
-	31,  // 40: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
-	90,  // 41: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
-	30,  // 42: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 43: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 44: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 45: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
-	37,  // 46: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
-	31,  // 47: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 48: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
-	34,  // 49: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
-	31,  // 50: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 51: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
-	36,  // 52: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
-	31,  // 53: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 54: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 55: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
-	58,  // 56: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
-	59,  // 57: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
-	62,  // 58: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
-	63,  // 59: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
-	30,  // 60: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
-	64,  // 61: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
-	64,  // 62: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
-	65,  // 63: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
-	30,  // 64: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
-	87,  // 65: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	73,  // 66: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
-	90,  // 67: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
-	87,  // 68: quorate.v1.ListCursorsRequest.consistency:type_name -> quorate.v1.Consistency
-	72,  // 69: quorate.v1.ListCursorsResponse.cursors:type_name -> quorate.v1.ListedCursor
-	90,  // 70: quorate.v1.ListCursorsResponse.headers:type_name -> quorate.v1.ReadHeader
-	73,  // 71: quorate.v1.ListedCursor.cursor:type_name -> quorate.v1.CursorInfo
-	3,   // 72: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
-	81,  // 73: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
-	82,  // 74: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
-	75,  // 75: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
-	74,  // 76: quorate.v1.CursorInfo.jobs:type_name -> quorate.v1.CursorJobs
-	75,  // 77: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
-	79,  // 78: quorate.v1.CommitCursorRequest.decided:type_name -> quorate.v1.DecidedCommit
-	30,  // 79: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	3,   // 80: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
-	58,  // 81: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
-	82,  // 82: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
-	73,  // 83: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
-	30,  // 84: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	30,  // 85: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
-	4,   // 86: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
-	5,   // 87: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
-	88,  // 88: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
-	7,   // 89: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
-	6,   // 90: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
-	89,  // 91: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
-	37,  // 92: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
-	91,  // 93: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
-	87,  // 94: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
-	0,   // 95: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
-	94,  // 96: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
-	92,  // 97: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
-	114, // 98: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
-	95,  // 99: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
-	40,  // 100: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
-	68,  // 101: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
-	60,  // 102: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
-	66,  // 103: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
-	78,  // 104: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
-	85,  // 105: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
-	28,  // 106: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
-	41,  // 107: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
-	69,  // 108: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
-	61,  // 109: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
-	67,  // 110: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
-	80,  // 111: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
-	86,  // 112: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
-	29,  // 113: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
-	98,  // 114: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
-	106, // 115: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	123, // 116: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
-	8,   // 117: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
-	115, // 118: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
-	96,  // 119: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
-	91,  // 120: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
-	87,  // 121: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
-	113, // 122: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
-	0,   // 123: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
-	101, // 124: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
-	102, // 125: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
-	99,  // 126: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
-	104, // 127: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
-	106, // 128: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	123, // 129: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
-	106, // 130: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
-	105, // 131: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
-	90,  // 132: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
-	107, // 133: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
-	108, // 134: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
-	17,  // 135: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
-	21,  // 136: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
-	14,  // 137: quorate.v1.Row.record:type_name -> quorate.v1.Record
-	110, // 138: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
-	9,   // 139: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
-	110, // 140: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
-	36,  // 141: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	109, // 142: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	87,  // 143: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	90,  // 144: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	108, // 145: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	87,  // 146: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	90,  // 147: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	108, // 148: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	118, // 149: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
-	1,   // 150: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	30,  // 151: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	109, // 152: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	111, // 153: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	31,  // 154: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	30,  // 155: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	11,  // 156: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	10,  // 157: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	89,  // 158: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	30,  // 159: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	90,  // 160: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	13,  // 161: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	12,  // 162: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	38,  // 163: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	40,  // 164: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	42,  // 165: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	44,  // 166: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	46,  // 167: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	48,  // 168: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	52,  // 169: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	56,  // 170: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	54,  // 171: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	50,  // 172: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	23,  // 173: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	26,  // 174: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	28,  // 175: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	60,  // 176: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	66,  // 177: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	76,  // 178: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	68,  // 179: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	70,  // 180: quorate.v1.LogService.ListCursors:input_type -> quorate.v1.ListCursorsRequest
-	83,  // 181: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	78,  // 182: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	85,  // 183: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	92,  // 184: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	93,  // 185: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	99,  // 186: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	100, // 187: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	114, // 188: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	116, // 189: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	121, // 190: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	119, // 191: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	39,  // 192: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	41,  // 193: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	43,  // 194: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	45,  // 195: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	47,  // 196: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	49,  // 197: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	53,  // 198: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	57,  // 199: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	55,  // 200: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	51,  // 201: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	24,  // 202: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	27,  // 203: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	29,  // 204: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	61,  // 205: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	67,  // 206: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	77,  // 207: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	69,  // 208: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	71,  // 209: quorate.v1.LogService.ListCursors:output_type -> quorate.v1.ListCursorsResponse
-	84,  // 210: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	80,  // 211: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	86,  // 212: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	106, // 213: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	97,  // 214: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	106, // 215: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	103, // 216: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	115, // 217: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	117, // 218: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	122, // 219: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	120, // 220: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	192, // [192:221] is the sub-list for method output_type
-	163, // [163:192] is the sub-list for method input_type
-	163, // [163:163] is the sub-list for extension type_name
-	163, // [163:163] is the sub-list for extension extendee
-	0,   // [0:163] is the sub-list for field type_name
+	3,   // 29: quorate.v1.UnsetLimits.limits:type_name -> quorate.v1.LimitKind
+	5,   // 30: quorate.v1.ReadLevel.level:type_name -> quorate.v1.Level
+	39,  // 31: quorate.v1.CreateLogRequest.read_level:type_name -> quorate.v1.ReadLevel
+	37,  // 32: quorate.v1.CreateLogRequest.retention:type_name -> quorate.v1.Retention
+	111, // 33: quorate.v1.CreateLogRequest.table:type_name -> quorate.v1.TableLimits
+	35,  // 34: quorate.v1.CreateLogRequest.attributes:type_name -> quorate.v1.Attributes
+	32,  // 35: quorate.v1.CreateLogResponse.log:type_name -> quorate.v1.LogInfo
+	31,  // 36: quorate.v1.CreateLogResponse.stamp:type_name -> quorate.v1.Stamp
+	89,  // 37: quorate.v1.DescribeLogRequest.consistency:type_name -> quorate.v1.Consistency
+	32,  // 38: quorate.v1.DescribeLogResponse.log:type_name -> quorate.v1.LogInfo
+	92,  // 39: quorate.v1.DescribeLogResponse.header:type_name -> quorate.v1.ReadHeader
+	89,  // 40: quorate.v1.ListLogsRequest.consistency:type_name -> quorate.v1.Consistency
+	32,  // 41: quorate.v1.ListLogsResponse.logs:type_name -> quorate.v1.LogInfo
+	92,  // 42: quorate.v1.ListLogsResponse.headers:type_name -> quorate.v1.ReadHeader
+	31,  // 43: quorate.v1.TrimLogResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 44: quorate.v1.DeleteLogResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 45: quorate.v1.FenceResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 46: quorate.v1.EndProducerResponse.stamp:type_name -> quorate.v1.Stamp
+	39,  // 47: quorate.v1.SetReadLevelRequest.read_level:type_name -> quorate.v1.ReadLevel
+	32,  // 48: quorate.v1.SetReadLevelResponse.log:type_name -> quorate.v1.LogInfo
+	31,  // 49: quorate.v1.SetReadLevelResponse.stamp:type_name -> quorate.v1.Stamp
+	35,  // 50: quorate.v1.SetAttributesRequest.attributes:type_name -> quorate.v1.Attributes
+	32,  // 51: quorate.v1.SetAttributesResponse.log:type_name -> quorate.v1.LogInfo
+	31,  // 52: quorate.v1.SetAttributesResponse.stamp:type_name -> quorate.v1.Stamp
+	37,  // 53: quorate.v1.SetRetentionRequest.retention:type_name -> quorate.v1.Retention
+	38,  // 54: quorate.v1.SetRetentionRequest.unset:type_name -> quorate.v1.UnsetLimits
+	32,  // 55: quorate.v1.SetRetentionResponse.log:type_name -> quorate.v1.LogInfo
+	31,  // 56: quorate.v1.SetRetentionResponse.stamp:type_name -> quorate.v1.Stamp
+	4,   // 57: quorate.v1.NewCursor.mode:type_name -> quorate.v1.CursorMode
+	60,  // 58: quorate.v1.NewCursor.start:type_name -> quorate.v1.CursorPlace
+	61,  // 59: quorate.v1.ClaimRequest.create:type_name -> quorate.v1.NewCursor
+	64,  // 60: quorate.v1.ClaimResponse.handed:type_name -> quorate.v1.HandedSpan
+	65,  // 61: quorate.v1.ClaimResponse.missed:type_name -> quorate.v1.MissedSpan
+	31,  // 62: quorate.v1.ClaimResponse.stamp:type_name -> quorate.v1.Stamp
+	66,  // 63: quorate.v1.Acknowledgement.done:type_name -> quorate.v1.OffsetSpan
+	66,  // 64: quorate.v1.Acknowledgement.back:type_name -> quorate.v1.OffsetSpan
+	67,  // 65: quorate.v1.AcknowledgeRequest.acknowledgement:type_name -> quorate.v1.Acknowledgement
+	31,  // 66: quorate.v1.AcknowledgeResponse.stamp:type_name -> quorate.v1.Stamp
+	89,  // 67: quorate.v1.DescribeCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	75,  // 68: quorate.v1.DescribeCursorsResponse.cursors:type_name -> quorate.v1.CursorInfo
+	92,  // 69: quorate.v1.DescribeCursorsResponse.header:type_name -> quorate.v1.ReadHeader
+	89,  // 70: quorate.v1.ListCursorsRequest.consistency:type_name -> quorate.v1.Consistency
+	74,  // 71: quorate.v1.ListCursorsResponse.cursors:type_name -> quorate.v1.ListedCursor
+	92,  // 72: quorate.v1.ListCursorsResponse.headers:type_name -> quorate.v1.ReadHeader
+	75,  // 73: quorate.v1.ListedCursor.cursor:type_name -> quorate.v1.CursorInfo
+	4,   // 74: quorate.v1.CursorInfo.mode:type_name -> quorate.v1.CursorMode
+	83,  // 75: quorate.v1.CursorInfo.claims:type_name -> quorate.v1.CursorClaim
+	84,  // 76: quorate.v1.CursorInfo.hold:type_name -> quorate.v1.CursorHold
+	77,  // 77: quorate.v1.CursorInfo.commit:type_name -> quorate.v1.CursorCommit
+	76,  // 78: quorate.v1.CursorInfo.jobs:type_name -> quorate.v1.CursorJobs
+	77,  // 79: quorate.v1.CommitCursorRequest.commit:type_name -> quorate.v1.CursorCommit
+	81,  // 80: quorate.v1.CommitCursorRequest.decided:type_name -> quorate.v1.DecidedCommit
+	31,  // 81: quorate.v1.CommitCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	4,   // 82: quorate.v1.SetCursorRequest.mode:type_name -> quorate.v1.CursorMode
+	60,  // 83: quorate.v1.SetCursorRequest.to:type_name -> quorate.v1.CursorPlace
+	84,  // 84: quorate.v1.SetCursorRequest.hold:type_name -> quorate.v1.CursorHold
+	38,  // 85: quorate.v1.SetCursorRequest.unset:type_name -> quorate.v1.UnsetLimits
+	75,  // 86: quorate.v1.SetCursorResponse.cursor:type_name -> quorate.v1.CursorInfo
+	31,  // 87: quorate.v1.SetCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	31,  // 88: quorate.v1.DeleteCursorResponse.stamp:type_name -> quorate.v1.Stamp
+	5,   // 89: quorate.v1.Consistency.level:type_name -> quorate.v1.Level
+	6,   // 90: quorate.v1.Consistency.on_unmet:type_name -> quorate.v1.OnUnmet
+	90,  // 91: quorate.v1.Consistency.bookmark:type_name -> quorate.v1.Bookmark
+	8,   // 92: quorate.v1.ReadHeader.method:type_name -> quorate.v1.ReadMethod
+	7,   // 93: quorate.v1.ReadHeader.role:type_name -> quorate.v1.Role
+	91,  // 94: quorate.v1.ReadHeader.leader:type_name -> quorate.v1.LeaderHint
+	39,  // 95: quorate.v1.ReadHeader.given:type_name -> quorate.v1.ReadLevel
+	93,  // 96: quorate.v1.ReadRequest.from:type_name -> quorate.v1.ReadFrom
+	89,  // 97: quorate.v1.ReadRequest.consistency:type_name -> quorate.v1.Consistency
+	0,   // 98: quorate.v1.ReadRequest.packings:type_name -> quorate.v1.Packing
+	96,  // 99: quorate.v1.ReadManyRequest.reads:type_name -> quorate.v1.TaggedRead
+	94,  // 100: quorate.v1.TaggedRead.read:type_name -> quorate.v1.ReadRequest
+	116, // 101: quorate.v1.TaggedRead.get:type_name -> quorate.v1.GetKeysRequest
+	97,  // 102: quorate.v1.TaggedRead.call:type_name -> quorate.v1.SmallCall
+	42,  // 103: quorate.v1.SmallCall.describe_log:type_name -> quorate.v1.DescribeLogRequest
+	70,  // 104: quorate.v1.SmallCall.describe_cursors:type_name -> quorate.v1.DescribeCursorsRequest
+	62,  // 105: quorate.v1.SmallCall.claim:type_name -> quorate.v1.ClaimRequest
+	68,  // 106: quorate.v1.SmallCall.acknowledge:type_name -> quorate.v1.AcknowledgeRequest
+	80,  // 107: quorate.v1.SmallCall.commit_cursor:type_name -> quorate.v1.CommitCursorRequest
+	87,  // 108: quorate.v1.SmallCall.delete_cursor:type_name -> quorate.v1.DeleteCursorRequest
+	29,  // 109: quorate.v1.SmallCall.append_multi:type_name -> quorate.v1.AppendMultiRequest
+	43,  // 110: quorate.v1.SmallAnswer.describe_log:type_name -> quorate.v1.DescribeLogResponse
+	71,  // 111: quorate.v1.SmallAnswer.describe_cursors:type_name -> quorate.v1.DescribeCursorsResponse
+	63,  // 112: quorate.v1.SmallAnswer.claim:type_name -> quorate.v1.ClaimResponse
+	69,  // 113: quorate.v1.SmallAnswer.acknowledge:type_name -> quorate.v1.AcknowledgeResponse
+	82,  // 114: quorate.v1.SmallAnswer.commit_cursor:type_name -> quorate.v1.CommitCursorResponse
+	88,  // 115: quorate.v1.SmallAnswer.delete_cursor:type_name -> quorate.v1.DeleteCursorResponse
+	30,  // 116: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
+	100, // 117: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
+	108, // 118: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
+	125, // 119: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	9,   // 120: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
+	117, // 121: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
+	98,  // 122: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
+	93,  // 123: quorate.v1.TailRequest.from:type_name -> quorate.v1.ReadFrom
+	89,  // 124: quorate.v1.TailRequest.consistency:type_name -> quorate.v1.Consistency
+	115, // 125: quorate.v1.TailRequest.filter:type_name -> quorate.v1.KeyFilter
+	0,   // 126: quorate.v1.TailRequest.packings:type_name -> quorate.v1.Packing
+	103, // 127: quorate.v1.TailManyRequest.open:type_name -> quorate.v1.TaggedTail
+	104, // 128: quorate.v1.TailManyRequest.credits:type_name -> quorate.v1.TailCredit
+	101, // 129: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
+	106, // 130: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
+	108, // 131: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
+	125, // 132: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	108, // 133: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
+	107, // 134: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
+	92,  // 135: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
+	109, // 136: quorate.v1.ReadResponse.batches:type_name -> quorate.v1.StoredBatch
+	110, // 137: quorate.v1.ReadResponse.rows:type_name -> quorate.v1.Row
+	18,  // 138: quorate.v1.StoredBatch.producer:type_name -> quorate.v1.Producer
+	22,  // 139: quorate.v1.StoredBatch.packed:type_name -> quorate.v1.Packed
+	15,  // 140: quorate.v1.Row.record:type_name -> quorate.v1.Record
+	112, // 141: quorate.v1.TableLimits.cleanup:type_name -> quorate.v1.Cleanup
+	10,  // 142: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
+	112, // 143: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
+	37,  // 144: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
+	111, // 145: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	89,  // 146: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	92,  // 147: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	110, // 148: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	89,  // 149: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	92,  // 150: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	110, // 151: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	120, // 152: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
+	1,   // 153: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	31,  // 154: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	111, // 155: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	113, // 156: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	38,  // 157: quorate.v1.SetTableLimitsRequest.unset:type_name -> quorate.v1.UnsetLimits
+	32,  // 158: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	31,  // 159: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	12,  // 160: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	11,  // 161: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	91,  // 162: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	31,  // 163: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	92,  // 164: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	14,  // 165: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	13,  // 166: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	40,  // 167: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	42,  // 168: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	44,  // 169: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	46,  // 170: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	48,  // 171: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	50,  // 172: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	54,  // 173: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	58,  // 174: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	56,  // 175: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	52,  // 176: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	24,  // 177: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	27,  // 178: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	29,  // 179: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	62,  // 180: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	68,  // 181: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	78,  // 182: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	70,  // 183: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	72,  // 184: quorate.v1.LogService.ListCursors:input_type -> quorate.v1.ListCursorsRequest
+	85,  // 185: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	80,  // 186: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	87,  // 187: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	94,  // 188: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	95,  // 189: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	101, // 190: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	102, // 191: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	116, // 192: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	118, // 193: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	123, // 194: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	121, // 195: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	41,  // 196: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	43,  // 197: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	45,  // 198: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	47,  // 199: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	49,  // 200: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	51,  // 201: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	55,  // 202: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	59,  // 203: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	57,  // 204: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	53,  // 205: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	25,  // 206: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	28,  // 207: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	30,  // 208: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	63,  // 209: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	69,  // 210: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	79,  // 211: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	71,  // 212: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	73,  // 213: quorate.v1.LogService.ListCursors:output_type -> quorate.v1.ListCursorsResponse
+	86,  // 214: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	82,  // 215: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	88,  // 216: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	108, // 217: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	99,  // 218: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	108, // 219: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	105, // 220: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	117, // 221: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	119, // 222: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	124, // 223: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	122, // 224: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	196, // [196:225] is the sub-list for method output_type
+	167, // [167:196] is the sub-list for method input_type
+	167, // [167:167] is the sub-list for extension type_name
+	167, // [167:167] is the sub-list for extension extendee
+	0,   // [0:167] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -11423,40 +11633,40 @@ func file_quorate_v1_log_proto_init() {
 	}
 	file_quorate_v1_log_proto_msgTypes[17].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[22].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[23].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[30].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[32].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[34].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[36].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[38].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[40].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[42].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[24].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[31].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[33].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[35].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[37].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[39].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[41].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[43].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[44].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[44].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[45].OneofWrappers = []any{
 		(*CursorPlace_Offset)(nil),
 		(*CursorPlace_Oldest)(nil),
 		(*CursorPlace_End)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[46].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[47].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[48].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[51].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[59].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[64].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[49].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[52].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[60].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[65].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[68].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[66].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[69].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[71].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[73].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[76].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[70].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[72].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[74].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[77].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{
 		(*ReadFrom_Offset)(nil),
 		(*ReadFrom_TimestampMs)(nil),
 		(*ReadFrom_Last)(nil),
 		(*ReadFrom_RecordTimestampMs)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[78].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[81].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[79].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{
 		(*SmallCall_DescribeLog)(nil),
 		(*SmallCall_DescribeCursors)(nil),
 		(*SmallCall_Claim)(nil),
@@ -11465,7 +11675,7 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallCall_DeleteCursor)(nil),
 		(*SmallCall_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[82].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[83].OneofWrappers = []any{
 		(*SmallAnswer_DescribeLog)(nil),
 		(*SmallAnswer_DescribeCursors)(nil),
 		(*SmallAnswer_Claim)(nil),
@@ -11474,32 +11684,32 @@ func file_quorate_v1_log_proto_init() {
 		(*SmallAnswer_DeleteCursor)(nil),
 		(*SmallAnswer_AppendMulti)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[84].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[85].OneofWrappers = []any{
 		(*ReadAnswer_Ok)(nil),
 		(*ReadAnswer_Error)(nil),
 		(*ReadAnswer_CallRead)(nil),
 		(*ReadAnswer_Rows)(nil),
 		(*ReadAnswer_Call)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[85].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[90].OneofWrappers = []any{
+	file_quorate_v1_log_proto_msgTypes[86].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{
 		(*TailAnswer_Ok)(nil),
 		(*TailAnswer_Error)(nil),
 		(*TailAnswer_Quiet)(nil),
 		(*TailAnswer_Proof)(nil),
 	}
-	file_quorate_v1_log_proto_msgTypes[91].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[92].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[93].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[95].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[94].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[96].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[100].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[97].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[101].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[102].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[105].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[103].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[106].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[107].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[109].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[108].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[110].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -11507,8 +11717,8 @@ func file_quorate_v1_log_proto_init() {
 			FileRegistry:  new(protoregistry.Files),
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
-			NumEnums:      14,
-			NumMessages:   110,
+			NumEnums:      15,
+			NumMessages:   111,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

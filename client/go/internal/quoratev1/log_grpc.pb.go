@@ -97,7 +97,7 @@ type LogServiceClient interface {
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
 	SetReadLevel(ctx context.Context, in *SetReadLevelRequest, opts ...grpc.CallOption) (*SetReadLevelResponse, error)
-	// Sets a log's retention limits, or previews what they would trim.
+	// Changes the named limits of a log's retention.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
 	// Replaces a log's attributes.
 	SetAttributes(ctx context.Context, in *SetAttributesRequest, opts ...grpc.CallOption) (*SetAttributesResponse, error)
@@ -137,7 +137,8 @@ type LogServiceClient interface {
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(ctx context.Context, in *SetCursorRequest, opts ...grpc.CallOption) (*SetCursorResponse, error)
 	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
-	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor.
+	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor, unless
+	// another principal owns it.
 	CommitCursor(ctx context.Context, in *CommitCursorRequest, opts ...grpc.CallOption) (*CommitCursorResponse, error)
 	// Deletes a cursor. Its workers lose their claims. The permission `append` is enough for cursors whose names begin
 	// with "_progress.txn.".
@@ -161,7 +162,7 @@ type LogServiceClient interface {
 	// Returns the rows of a range of keys, all from one state. The first message has a header, whose `next_offset` is
 	// where a Tail continues. A scan that is still open after five minutes ends with DEADLINE.
 	ScanTable(ctx context.Context, in *ScanTableRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ScanTableResponse], error)
-	// Replaces a table's limits.
+	// Changes the named limits of a table.
 	SetTableLimits(ctx context.Context, in *SetTableLimitsRequest, opts ...grpc.CallOption) (*SetTableLimitsResponse, error)
 	// Deletes rows by the prefix of their keys, and appends a deletion for each. One call is one atomic step over at most
 	// 1000 keys. Needs the permissions `append` and `read`.
@@ -527,7 +528,7 @@ type LogServiceServer interface {
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
 	SetReadLevel(context.Context, *SetReadLevelRequest) (*SetReadLevelResponse, error)
-	// Sets a log's retention limits, or previews what they would trim.
+	// Changes the named limits of a log's retention.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
 	// Replaces a log's attributes.
 	SetAttributes(context.Context, *SetAttributesRequest) (*SetAttributesResponse, error)
@@ -567,7 +568,8 @@ type LogServiceServer interface {
 	// Creates a cursor, moves it, or sets how much it holds back from retention.
 	SetCursor(context.Context, *SetCursorRequest) (*SetCursorResponse, error)
 	// Stores the offset of a Kafka consumer group: creates the cursor, or moves it in either direction. Only for cursors
-	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor.
+	// whose names begin with "kafka:". The permission `read` is enough to commit and to delete such a cursor, unless
+	// another principal owns it.
 	CommitCursor(context.Context, *CommitCursorRequest) (*CommitCursorResponse, error)
 	// Deletes a cursor. Its workers lose their claims. The permission `append` is enough for cursors whose names begin
 	// with "_progress.txn.".
@@ -591,7 +593,7 @@ type LogServiceServer interface {
 	// Returns the rows of a range of keys, all from one state. The first message has a header, whose `next_offset` is
 	// where a Tail continues. A scan that is still open after five minutes ends with DEADLINE.
 	ScanTable(*ScanTableRequest, grpc.ServerStreamingServer[ScanTableResponse]) error
-	// Replaces a table's limits.
+	// Changes the named limits of a table.
 	SetTableLimits(context.Context, *SetTableLimitsRequest) (*SetTableLimitsResponse, error)
 	// Deletes rows by the prefix of their keys, and appends a deletion for each. One call is one atomic step over at most
 	// 1000 keys. Needs the permissions `append` and `read`.
