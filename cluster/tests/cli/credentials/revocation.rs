@@ -64,7 +64,7 @@ fn a_revocation_outlasts_its_principal_a_split_and_a_restart() {
     let kept = Certificate::issue(&cluster, "kept", "billing");
     cluster.restart_in(Vec::new());
     assert!(kept.works_at(&cluster) && !lost.works_at(&cluster) && !earlier.works_at(&cluster));
-    cluster.fails(&["cert", "renew", &earlier.name()], 1);
+    cluster.fails(&["cert", "renew", earlier.name()], 1);
 
     // A token doesn't make up for it.
     run(&cluster, &format!("access token billing --save {}", path(&cluster, "token")));

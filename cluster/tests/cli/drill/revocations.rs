@@ -65,8 +65,8 @@ fn a_link_carries_what_it_has_missed_and_follows_a_switch() {
     runner.heal();
     us.wait("the missed revocations", |us| {
         let shop = us.json(&["access", "show", "shop"]);
-        let rules = r#"[{"actions":["read"],"logs":"orders"}]"#;
-        shop["revoked_certificates"][0] == CERTIFICATE && shop["rules"].to_string() == rules
+        let rules = serde_json::json!([{ "actions": ["read"], "logs": "orders" }]);
+        shop["revoked_certificates"][0] == CERTIFICATE && shop["rules"] == rules
     });
     assert!(has(&eu, "till"));
     assert!(us.ok(&["read", "_quorate/audit"]).contains(r#""carried_by_link":"dr""#));
