@@ -76,6 +76,7 @@ async fn a_log_that_becomes_a_table_stores_plain_batches_and_filters_its_packed_
     let cleanup = Some(Cleanup { policy: CleanupPolicy::Compact.into(), ..Default::default() });
     let change = SetTableLimitsRequest {
         expiry: None,
+        unset: None,
         name: LOG.into(),
         limits: Some(Default::default()),
         cleanup: Some(CleanupChange { cleanup, retention: None }),
