@@ -357,7 +357,7 @@ pub enum Refused {
         "the cursor {cursor} of log {log} belongs to {owner:?}, so {principal:?} may not use it. \
          Choose another name, or share the log's cursors with the rule own:{log}"
     )]
-    ForeignCursor { principal: String, log: LogName, cursor: CursorName, owner: String },
+    ForeignCursor { principal: Box<str>, log: LogName, cursor: CursorName, owner: Box<str> },
     /// The table of principals was changed concurrently.
     #[error(
         "the table of principals has revision {actual}, not {expected}: it was changed meanwhile"

@@ -85,16 +85,15 @@ pub(crate) fn check<V: View>(
     if !is_foreign || shares(session, id, name)? {
         return Ok(None);
     }
-    let principal = name.to_owned();
     Ok(Some(match owner.filter(|_| !is_archivers) {
         Some(owner) => Refused::ForeignCursor {
-            principal,
+            principal: name.into(),
             log: id.log.clone(),
             cursor: id.name.clone(),
-            owner: owner.to_string(),
+            owner: owner.as_str().into(),
         },
         None => Refused::NotAllowed {
-            principal: Some(principal),
+            principal: Some(name.to_owned()),
             action: Action::Configure,
             log: Some(id.log.to_string()),
         },
