@@ -97,7 +97,7 @@ fn raise(group: &mut Group) {
 }
 
 /// The offset of the first attempt, if the append is recognised as a retry.
-fn retried(group: &mut Group, append: Append) -> Option<u64> {
+fn retried(group: &mut Group, append: impl Into<Command>) -> Option<u64> {
     let Accepted::Appended(parts) = group.ok(append) else { panic!("an append") };
     parts[0].deduplicated.then_some(parts[0].first_offset.0)
 }
@@ -199,7 +199,8 @@ fn with_quota(level: FormatLevel, log: CreateLog, stored_bytes: u64) -> Group {
     let mut group = with_clock(Group::closed_at(level));
     group.most_splits = usize::MAX;
     let quotas = Quotas { stored_bytes: Some(stored_bytes), ..Quotas::default() };
-    group.ok(group.change_of("app", may(&[Action::Create], "*", quotas)));
+    let actions = [Action::Create, Action::Append, Action::Delete];
+    group.ok(group.change_of("app", may(&actions, "*", quotas)));
     group.ok(by("app", log));
     group
 }
@@ -209,30 +210,34 @@ fn keys_count_in_the_quota_until_they_expire_and_a_full_quota_still_recognises_t
     let record_bytes = encode([row(b"x")]).len() as u64;
     let keyed_bytes = record_bytes + PRODUCER_BYTES;
     let mut group = with_quota(FormatLevel::V0_10, create_log(), 3 * keyed_bytes - 1);
-    group.ok(keyed(0));
+    group.ok(by("app", keyed(0)));
     assert_eq!(stored(&group), record_bytes);
     raise(&mut group);
     raise(&mut group);
-    group.ok(keyed(1));
+    group.ok(by("app", keyed(1)));
     assert_eq!(stored(&group), 2 * keyed_bytes);
-    assert!(matches!(group.run(keyed(2)), Err(Refused::NoRoom { .. })));
-    assert_eq!(retried(&mut group, keyed(0)), Some(0));
-    assert_eq!(retried(&mut group, send(1, 1, row(b"x"))), None, "a known producer adds no row");
+    assert!(matches!(group.run(by("app", keyed(2))), Err(Refused::NoRoom { .. })));
+    assert_eq!(retried(&mut group, by("app", keyed(0))), Some(0));
+    assert_eq!(
+        retried(&mut group, by("app", send(1, 1, row(b"x")))),
+        None,
+        "a known producer adds no row"
+    );
 
     group.pass(LIFETIME_MS);
     assert_eq!(sweep(&mut group), [2]);
     assert_eq!(stored(&group), 3 * record_bytes);
-    group.ok(keyed(2));
-    group.ok(DeleteLog { name: name(), incarnation: None });
+    group.ok(by("app", keyed(2)));
+    group.ok(by("app", DeleteLog { name: name(), incarnation: None }));
     assert_eq!((stored(&group), rows_of_producers(&group)), (0, 0));
 }
 
 #[test]
 fn a_full_quota_lets_a_new_key_delete_a_row() {
     let mut group = with_quota(FormatLevel::V0_11, table(), 2 * PRODUCER_BYTES - 1);
-    group.ok(keyed(0));
-    assert!(matches!(group.run(keyed(1)), Err(Refused::NoRoom { .. })));
-    group.ok(send(1, 0, RecordRef { deleted: true, ..row(b"") }));
+    group.ok(by("app", keyed(0)));
+    assert!(matches!(group.run(by("app", keyed(1))), Err(Refused::NoRoom { .. })));
+    group.ok(by("app", send(1, 0, RecordRef { deleted: true, ..row(b"") })));
 }
 
 /// Counts the rows that are read.

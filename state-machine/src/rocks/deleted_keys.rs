@@ -129,7 +129,9 @@ mod tests {
                 store.note_garbage(&writes);
                 store.flush().unwrap();
                 store.reclaim().unwrap();
-                store.db.live_files().unwrap().iter().map(|file| file.num_entries).sum()
+                let files = store.db.live_files().unwrap();
+                // One row has the store's format.
+                files.iter().map(|file| file.num_entries).sum::<u64>() - 1
             };
             let puts = numbers.clone().map(|number| Write::Put(key(number), vec![7; 20].into()));
             assert_eq!(rows_after(Writes(puts.collect())), 50_000);
