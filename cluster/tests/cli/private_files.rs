@@ -19,9 +19,7 @@ fn open_to_everybody(folder: &Path) {
 /// Runs a script in the cluster's directory, with the usual umask.
 #[track_caller]
 fn run(cluster: &Cluster, script: &str) {
-    let mut shell = cluster.shell(&format!("set -e; umask 022; {script}"));
-    let output = shell.current_dir(cluster.path("")).output().expect("sh runs");
-    assert!(output.status.success(), "{output:?}");
+    cluster.paste_ok(&format!("cd {:?}; umask 022; {script}", cluster.path("")));
 }
 
 #[test]
