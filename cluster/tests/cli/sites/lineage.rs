@@ -175,7 +175,7 @@ fn exported_rows(site: &Site, known: KnownLog) -> Vec<u64> {
 
 #[test]
 fn a_mirror_gets_only_the_trimmed_keys_that_it_lacks() {
-    let (eu, us) = Site::pair();
+    let (us, eu) = Site::pair();
     eu.ok(&["log", "create", "l"]);
     let append = |site: &Site, key: u8| {
         let options =
