@@ -54,7 +54,8 @@ def _check_defaults(chart: Chart) -> None:
 
 
 def _check_tokens_need_tls(chart: Chart) -> None:
-    for path, enabled in (("gateway", "gateway.enabled=true"), ("gateway.kafka", f"{KAFKA},gateway.kafka.tokenSecret=t")):
+    kafka = f"{KAFKA},gateway.kafka.tokenSecret=token"
+    for path, enabled in (("gateway", "gateway.enabled=true"), ("gateway.kafka", kafka)):
         chart.refuses(f"set {path}.certificateSecret", f"{SECURED},{enabled}")
         chart.render("--set", f"{SECURED},{enabled},{path}.extraArgs={{--allow-plaintext-tokens}}")
 
