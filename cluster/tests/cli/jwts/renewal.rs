@@ -130,9 +130,10 @@ fn commands_and_services_continue_with_each_new_token_of_their_own() {
         let archiver = start("archiver", &["archive", "run", "--to", &archive, "--every", "500ms"]);
         let tail = start("tail", &["tail", LOG, "--from", "0"]);
         let runner = us.mirror("dr", &eu, LOG);
-        let http = HttpGateway::start(&eu, &own);
+        let shared = [&own[..], &["--share-credentials"]].concat();
+        let http = HttpGateway::start(&eu, &shared);
         let mut events = http.tail(&format!("/v1/logs/{LOG}/tail?from=0"), None);
-        let kafka = KafkaGateway::start(&eu, &own);
+        let kafka = KafkaGateway::start(&eu, &shared);
         let mut producer = kafka.connect();
 
         let mut count = 0;
