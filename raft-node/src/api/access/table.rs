@@ -126,7 +126,9 @@ impl Table {
         }
         let is_cut_off = self.revoked_ids(name).any(|revoked| revoked.cuts_off(certificate.issued));
         is_cut_off.then(|| {
-            format!("the certificate {id} was revoked together with an earlier principal {name}")
+            format!(
+                "{name} was removed and added again, so its earlier certificate {id} was revoked"
+            )
         })
     }
 
