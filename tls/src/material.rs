@@ -212,6 +212,10 @@ fn tidy(bytes: &[u8]) -> io::Result<String> {
     }
     let mut text = Vec::new();
     quorate_text::reader(bytes, None)?.read_to_end(&mut text)?;
+    // DER has zero bytes too, and gets a message of its own.
+    if text.contains(&0) && !text.starts_with(&[0x30]) {
+        return Err(io::Error::other(format!("it is not a PEM file: {}", quorate_text::ZERO_BYTE)));
+    }
     // Blocks are ASCII. The comments between them, as openssl pkcs12 writes them, have any encoding.
     let lines = text.split(|byte| matches!(byte, b'\r' | b'\n')).flat_map(str::from_utf8);
     let text = lines.collect::<Vec<_>>().join("\n").replace("-----BEGIN ", "\n-----BEGIN ");
@@ -241,9 +245,6 @@ fn nothing(text: &[u8], wanted: &str) -> String {
     match text.windows(11).find(|part| part == b"-----BEGIN ") {
         Some(_) => {
             format!("it holds no block -----BEGIN {wanted}-----: is it another file's content?")
-        }
-        None if text.contains(&0) => {
-            format!("it is not a PEM file: {}", quorate_text::ZERO_BYTE)
         }
         None => format!("it is not a PEM file: there is no line -----BEGIN {wanted}-----"),
     }
@@ -388,6 +389,8 @@ mod tests {
         for saved in [wide(u16::to_le_bytes), wide(u16::to_be_bytes), commented] {
             assert_eq!(tidy(&saved).unwrap(), BLOCK);
         }
+        let unmarked = tidy(&wide(u16::to_le_bytes)[2..]).unwrap_err().to_string();
+        assert!(unmarked.contains("without a byte order mark"), "{unmarked}");
         for mixed in
             [[wide(u16::to_le_bytes), BLOCK.into()], [BLOCK.into(), wide(u16::to_le_bytes)]]
         {
