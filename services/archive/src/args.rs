@@ -252,7 +252,8 @@ mod tests {
 
     #[test]
     fn quantities_have_units_and_limits() {
-        assert_eq!(parse_every("2"), Ok(Duration::from_secs(2)));
+        assert_eq!(parse_every("2s"), Ok(Duration::from_secs(2)));
+        assert!(parse_every("2").is_err());
         assert!(parse_every("1ms").is_err() && parse_every("8d").is_err());
     }
 }
