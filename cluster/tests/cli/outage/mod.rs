@@ -193,7 +193,8 @@ fn a_leader_whose_clock_is_ahead_moves_no_date_and_ends_no_credential() {
     let certificate = path("certs/client-shop.pem");
     let key = path("certs/client-shop.key");
     cluster.ok(&["access", "token", "shop", "--valid", "4h", "--save", &token]);
-    fill(&cluster);
+    cluster.ok(&["log", "create", "shop/sessions", "--table"]);
+    cluster.ok(&["put", "shop/sessions", "own", "x", "--ttl", "12h"]);
     cluster.ok(&["cert", "client", "shop", "--days", "1", "--dir", &path("certs")]);
     clock.set(3);
     cluster.restart_node_in(1, clock.variables());
