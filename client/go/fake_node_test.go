@@ -360,6 +360,36 @@ func (n *fakeNode) TrimLog(ctx context.Context, request *pb.TrimLogRequest) (*pb
 	return &pb.TrimLogResponse{StartOffset: log.start}, n.applied(happened)
 }
 
+// A request changes only the limits that it names. One without a retention removes all.
+func changedRetention(old *pb.Retention, request *pb.SetRetentionRequest) *pb.Retention {
+	if request.Retention == nil {
+		return nil
+	}
+	changed := &pb.Retention{}
+	proto.Merge(changed, old)
+	proto.Merge(changed, request.Retention)
+	if old.GetOnFull() == pb.OnFull_ON_FULL_REFUSE_APPENDS {
+		changed.OnFull = old.OnFull
+	}
+	for _, limit := range request.Unset.GetLimits() {
+		switch limit {
+		case pb.LimitKind_LIMIT_KIND_MAX_AGE:
+			changed.MaxAgeMs = nil
+		case pb.LimitKind_LIMIT_KIND_MAX_BYTES:
+			changed.MaxBytes = nil
+		case pb.LimitKind_LIMIT_KIND_MAX_RECORDS:
+			changed.MaxRecords = nil
+		case pb.LimitKind_LIMIT_KIND_REFUSE_WHEN_FULL:
+			changed.OnFull = pb.OnFull_ON_FULL_TRIM_OLDEST
+		case pb.LimitKind_LIMIT_KIND_DELETE_IDLE:
+			changed.DeleteIdleMs = nil
+		case pb.LimitKind_LIMIT_KIND_TRIM_ACKNOWLEDGED:
+			changed.TrimAcknowledged = false
+		}
+	}
+	return changed
+}
+
 func (n *fakeNode) SetRetention(
 	ctx context.Context, request *pb.SetRetentionRequest,
 ) (*pb.SetRetentionResponse, error) {
@@ -368,7 +398,8 @@ func (n *fakeNode) SetRetention(
 	}
 	defer n.cluster.unlock()
 	if !request.DryRun {
-		n.cluster.state.logs[request.Name].retention = request.Retention
+		stored := n.cluster.state.logs[request.Name]
+		stored.retention = changedRetention(stored.retention, request)
 	}
 	log, _ := n.describe(request.Name)
 	return &pb.SetRetentionResponse{Log: log, FirstKeptOffset: log.NextOffset - request.Retention.GetMaxRecords()}, nil
