@@ -237,8 +237,8 @@ impl Produced {
         let is_partial = had_effect && !rest.missing.is_empty() && !is_interrupted;
         let failure = if is_partial { Failure::unknown(what) } else { Failure { what, ..failure } };
         failure.advise(format!(
-            "{caution}to send only the rest, repeat the command with the same input and \
-             --resume-from {rest}"
+            "{caution}to send only the rest, keep the input the same up to record {end}, and \
+             repeat the command with --resume-from {rest}"
         ))
     }
 
