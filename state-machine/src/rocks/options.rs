@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, LogLevel, Options, WriteOptions};
+use rocksdb::{
+    BlockBasedOptions, Cache, DBCompressionType, LogLevel, LruCacheOptions, Options, WriteOptions,
+};
 
 use super::segments::Usage;
 use crate::{
@@ -90,6 +92,21 @@ const WRITE_BYTES: u64 = 256 << 10;
 /// all of the memtable's again; in a table they are sorted once.
 const RANGE_DELETIONS: u32 = 512;
 
+/// Least size of a shard of the block cache, bytes. The filter of a table with small rows takes over 0.5 MiB. In
+/// RocksDB's default shards, two of them evict each other, and every lookup of a new key reads a whole filter again.
+const CACHE_SHARD_BYTES: usize = 8 << 20;
+
+/// RocksDB's own limit, which is 64 shards.
+const MAX_CACHE_SHARD_BITS: u32 = 6;
+
+fn block_cache(bytes: usize) -> Cache {
+    let shard_bits = (bytes / CACHE_SHARD_BYTES).max(1).ilog2().min(MAX_CACHE_SHARD_BITS);
+    let mut options = LruCacheOptions::default();
+    options.set_capacity(bytes);
+    options.set_num_shard_bits(shard_bits.cast_signed());
+    Cache::new_lru_cache_opts(&options)
+}
+
 /// Options of all writes: no WAL.
 pub(super) fn unlogged() -> WriteOptions {
     let mut options = WriteOptions::default();
@@ -118,7 +135,7 @@ impl StoreOptions {
     /// `block_cache_bytes` is for all groups together.
     #[must_use]
     pub fn new(memtable_bytes: usize, block_cache_bytes: usize, compression: Compression) -> Self {
-        let cache = Cache::new_lru_cache(block_cache_bytes);
+        let cache = block_cache(block_cache_bytes);
         let usage = Usage::default();
         let share = Arc::new(Mutex::new(1.0));
         Self {
