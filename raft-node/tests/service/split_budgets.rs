@@ -34,7 +34,8 @@ async fn check_quota(cluster: &Cluster, filled: &str, other: &str) {
     for log in [filled, other] {
         until(TIMEOUT, async || maker.create_log(log, true).await).await.unwrap();
     }
-    maker.append(filled, ["x".repeat(999_950)]).await.unwrap();
+    // The producer counts 100 bytes.
+    maker.append(filled, ["x".repeat(999_850)]).await.unwrap();
     let append = async || maker.append(other, ["x".repeat(100)]).await;
     let refusal = until(TIMEOUT, async || append().await.err().ok_or("it is accepted")).await;
     assert_eq!(refusal.unwrap().kind(), ErrorKind::QuotaExceeded);
