@@ -8,6 +8,9 @@ use crate::cluster::{Cluster, Guard, text};
 
 const PRODUCER: &str = "0123456789abcdef0123456789abcdef";
 
+/// The lines are random bytes, which are no text.
+const RAW: [&str; 2] = ["--encoding", "raw"];
+
 /// Random lines of different lengths, the last one without a line feed.
 fn lines(seed: u64, count: usize) -> Vec<u8> {
     let mut rng = SmallRng::seed_from_u64(seed);
@@ -43,7 +46,7 @@ fn with_line_feed(mut input: Vec<u8>) -> Vec<u8> {
 fn append_args<'a>(file: &'a Path, more: &[&'a str]) -> Vec<&'a str> {
     let file = file.to_str().expect("UTF-8");
     let fixed = ["append", "l", file, "--producer-id", PRODUCER, "--batch-records", "50"];
-    [&fixed, more].concat()
+    [&fixed[..], &RAW, more].concat()
 }
 
 /// The client is killed at several points, once together with the leader. In the end, every replica has
@@ -115,7 +118,7 @@ fn another_input_is_refused() {
     let batched_otherwise = ["append", "l", file.to_str().unwrap(), "--producer-id", PRODUCER];
     assert!(
         cluster
-            .ok(&batched_otherwise)
+            .ok(&[&batched_otherwise[..], &RAW].concat())
             .starts_with("nothing to append: the log already has all 500 records")
     );
     unchanged("other batches");
