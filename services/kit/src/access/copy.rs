@@ -2,6 +2,7 @@
 
 use quorate_client::{ChangeAccessRequest, GetAccessResponse, Principal};
 use quorate_proto::admin::v1::AccessOrigin;
+use quorate_tls::presented::CertificateId;
 use serde::Serialize;
 
 use super::{
@@ -185,7 +186,12 @@ impl Copied {
     pub fn text(&self) -> String {
         let mut text = String::new();
         for RevokedCertificate { principal, id } in &self.plan.certificates_revoked {
-            text += &format!("revoked   the certificate {id} of {principal}\n");
+            text += &match id.parse().ok().and_then(CertificateId::cutoff) {
+                Some(_) => {
+                    format!("revoked   all certificates of {principal} from before its removal\n")
+                }
+                None => format!("revoked   the certificate {id} of {principal}\n"),
+            };
         }
         for step in &self.plan.changes {
             text += &format!("{:<9} {}", step.change, step.principal);
