@@ -155,6 +155,7 @@ impl Node {
             // As in the server's default configuration.
             access: AccessSettings {
                 max_rules_age: Duration::from_secs(300),
+                plaintext: true,
                 ..AccessSettings::default()
             },
             // The simulated disk is never full.

@@ -134,7 +134,7 @@ pub const KEYS: &[Key] = &[
         "listen.plaintext",
         Kind::Choice(&["allow", "forbid"]),
         "whether connections without TLS are accepted, with any tokens in them; forbid: the node \
-         does not start without certificates",
+         does not start without certificates, and serves no anonymous caller",
     ),
     optional("tls.certificate", Kind::Path, "file with this node's certificate (PEM)"),
     optional("tls.key", Kind::Path, "file with the certificate's key (PEM)"),

@@ -200,6 +200,22 @@ async fn certificates_name_nodes_and_principals() {
     }
 }
 
+#[tokio::test]
+async fn a_node_that_forbids_plaintext_serves_no_anonymous_caller_although_it_has_no_principals() {
+    let certificates = Certificates::new(1);
+    certificates.client("app", 9);
+    let mut cluster = Cluster::prepared(1);
+    cluster.write_config(0, &certificates.settings());
+    cluster.run_with(0, &[("QUORATE_LISTEN_PLAINTEXT", "forbid")]);
+    let ask = async |own| {
+        let mut admin = AdminServiceClient::new(certificates.connect(own, &cluster.url(0)));
+        admin.get_access(GetAccessRequest::default()).await
+    };
+    until(TIMEOUT, async || ask(Some("app")).await).await.expect("a certificate is enough");
+    ask(Some("node1")).await.expect("nodes call each other");
+    assert_eq!(ask(None).await.unwrap_err().code(), Code::Unauthenticated);
+}
+
 /// `callers` has those without certificates.
 #[tokio::test]
 async fn no_rpc_is_open_to_certificates_that_name_no_client() {

@@ -160,6 +160,11 @@ impl Credentials {
         matches!((&self.token, table.node_token), (Some(Ok(shown)), Some(known)) if *shown == known)
     }
 
+    /// Whether the connection has a certificate of this cluster, or the call has the nodes' secret.
+    pub(super) fn is_certified_or_node(&self, table: &Table) -> bool {
+        self.peer().is_some_and(Peer::has_certificate) || self.is_node(table)
+    }
+
     /// Whether the call is a stream that has merely outlasted its token's replacement. A program that renews
     /// its tokens on a schedule leaves such streams behind, and opens new ones when they are refused.
     fn has_outlasted(&self, token: &KnownToken, now_ms: u64) -> bool {

@@ -102,7 +102,7 @@ pub struct AccessSettings {
     pub administrators: Vec<PrincipalName>,
     /// Calls that need a permission are refused when the table may be older than this.
     pub max_rules_age: Duration,
-    /// Whether the ports accept connections without TLS.
+    /// Whether the ports accept connections without TLS. Only then may a caller be anonymous.
     pub plaintext: bool,
     /// The identity providers whose JWTs are accepted.
     pub issuers: Vec<IssuerSettings>,
@@ -199,7 +199,7 @@ impl Access {
         Ok(self.table(context)?.enforced)
     }
 
-    /// Whether everybody may do everything.
+    /// Whether every caller that is admitted may do everything.
     fn is_open(&self, table: &Table) -> bool {
         !table.enforced && self.settings.administrators.is_empty()
     }
@@ -262,6 +262,9 @@ impl Access {
         self.check_certificate(&table, credentials)?;
         if self.is_open(&table) {
             self.check_still_open(context, &table)?;
+            if !self.settings.plaintext && !credentials.is_certified_or_node(&table) {
+                self.identity(&table, credentials)?;
+            }
             // Only a node can tell whom a JWT stands for, so `WhoAmI` has to show that here too.
             let is_wanted = request.is_audited() || credentials.jwt(&table).is_some();
             let shown = is_wanted.then(|| self.identity(&table, credentials)).and_then(Result::ok);

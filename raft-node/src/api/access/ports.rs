@@ -52,8 +52,8 @@ impl Access {
     #[must_use]
     pub fn ports(&self, context: &Context) -> [Port; 3] {
         // Without a table that can be read, nobody is served.
-        let anonymous = self.table(context).is_ok_and(|table| self.is_open(&table));
-        ports(self.settings.plaintext, anonymous)
+        let is_open = self.table(context).is_ok_and(|table| self.is_open(&table));
+        ports(self.settings.plaintext, is_open && self.settings.plaintext)
     }
 }
 
