@@ -143,6 +143,10 @@ fn opens_with(set: &str, level: u32, days_ahead: u64, mut variables: Vec<(&'stat
         fs::write(&path, settings.replace("\"issuer.json\"", &keys)).expect("a file");
         cluster.start_node_in(node, variables.clone());
     }
+    // These sets have `upgrade.hold`, which keeps them at the floor.
+    if set.starts_with("unapplied") {
+        cluster.wait("the upgrade's end", |it| it.quorate(&["upgrade", "finish"]).status.success());
+    }
     // `status` can fail until the time is accepted.
     cluster.wait("the newest format level", has_newest_level);
     has_its_logs(&cluster);
