@@ -37,7 +37,7 @@ const LISTINGS_AT_ONCE: usize = 16;
 /// How to reach a store. Folders use only `single_writer`.
 #[derive(Clone, Default)]
 pub struct StoreOptions {
-    /// The URL of an S3 server. Otherwise `AWS_ENDPOINT_URL`, or else AWS.
+    /// The URL of an S3 server. Otherwise `AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, or else AWS.
     pub endpoint: Option<String>,
     /// Otherwise `AWS_REGION`, `AWS_DEFAULT_REGION`, the credentials file's, or else `us-east-1`.
     pub region: Option<String>,
@@ -165,7 +165,7 @@ impl Store {
         }
     }
 
-    /// Keeps other users out of a folder that is about to become an archive.
+    /// Keeps other users out of an archive's folder, and creates it if necessary.
     pub(crate) async fn make_private(&self) -> Result<()> {
         let Some(folder) = self.folder.clone() else { return Ok(()) };
         let prepared = crate::task::blocking(move || private::prepare(&folder)).await;

@@ -37,6 +37,7 @@ func TestRealNodesKeepTables(t *testing.T) {
 		"rows": checkRows, "conditions": checkKeyConditions, "atomic": checkAtomicWrites, "limits": checkTableLimits,
 		"sessions": checkTableSessions, "lost-answer": checkLostAnswer, "scans": checkScans, "ordinary": checkOrdinaryLogs,
 		"follower": checkFollower, "reconnection": checkFollowerReconnects, "cache": checkCache, "outage": checkCacheOutage,
+		"cached-expiry": checkCacheExpiry,
 	} {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -257,6 +258,10 @@ func checkTableLimits(t tableTest) {
 	_, err = t.table.Put(t.ctx, "b", make([]byte, 100))
 	t.refused(err, quorate.ErrTableFull)
 	t.write("a")
+	change := quorate.TableLimits{Unset: quorate.LimitMaxBytes}
+	info, err = t.client.SetTableLimits(t.ctx, t.name, change, quorate.ChangeOptions{})
+	check(t, err)
+	t.equal(info.Table.Limits, quorate.TableLimits{KeepDeletions: time.Hour})
 }
 
 func checkTableSessions(t tableTest) {

@@ -25,8 +25,9 @@ pub use crate::{
     attributes::commands::*,
     copy::commands::*,
     cursor::{
+        change::ChangeHold,
         commands::*,
-        commit::{CommitCursor, Decided},
+        commit::{CommitCursor, Decided, GroupOwner},
     },
     group::{commands::*, fork::ForkGroup},
     logs::commands::*,
@@ -34,12 +35,12 @@ pub use crate::{
     mirror::{change::*, commands::*},
     placement::SetPlacement,
     producers::commands::*,
-    retention::commands::*,
+    retention::{change::*, commands::*},
     split::{
         commands::{Split, SplitStep},
         ties::commands::MirrorTies,
     },
-    table::{commands::*, compaction::commands::*},
+    table::{change::ChangeTableLimits, commands::*, compaction::commands::*},
 };
 
 /// A command with the type of its answer.
@@ -252,8 +253,9 @@ macro_rules! commands {
 
 commands! {
     CreateLog, DeleteLog, TrimLog, Fence, SetReadLevel, GiveUpRecords,
-    EndProducer,
+    EndProducer, ExpireProducers,
     SetRetention, Retain,
+    ChangeRetention, ChangeTableLimits, ChangeHold,
     SetCleanup, Compact,
     SetTableLimits, SetExpiry, ExpireRows, DeleteRows, SetAttributes,
     ClaimRecords, Acknowledge, Release, SetCursor, CommitCursor, DeleteCursor,
@@ -270,6 +272,16 @@ impl Command {
         let mut length = Length(size_of::<u32>());
         self.encode(&mut length);
         length.0
+    }
+
+    /// The format level that introduced the command's kind. It encodes the command, so it is slow.
+    #[must_use]
+    pub fn level(&self) -> FormatLevel {
+        let mut content = Vec::new();
+        self.encode(&mut content);
+        let kind = inner(&content)[0];
+        let known = KINDS.iter().copied().flatten().find(|(known, _)| *known == kind);
+        known.expect("invariant: every command lists its kinds").1
     }
 
     /// [`Self::encoded_len`], with the plain size for each packed batch.

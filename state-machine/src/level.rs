@@ -38,11 +38,13 @@ impl FormatLevel {
     /// The level of release 0.10.0. It adds the agreed clock, schedules, large records, sponsors, logins, and pages of
     /// retries.
     pub const V0_10: Self = Self(15);
+    /// The level of release 0.11.0.
+    pub const V0_11: Self = Self(16);
 
     /// The lowest at which a group serves calls. A group below it only applies its entries and raises its level.
     pub const FLOOR: Self = Self::V0_10;
     /// The highest that this build can apply.
-    pub const HIGHEST: Self = Self::V0_10;
+    pub const HIGHEST: Self = Self::V0_11;
 
     /// The first version that can apply it; `None` if this build does not know the level.
     #[must_use]
@@ -53,6 +55,7 @@ impl FormatLevel {
             Self::V0_8 => Some("0.8.0"),
             Self::V0_9 => Some("0.9.0"),
             Self::V0_10 => Some("0.10.0"),
+            Self::V0_11 => Some("0.11.0"),
             _ => None,
         }
     }
@@ -166,12 +169,14 @@ pub const SINCE: &[(Form, u8, FormatLevel)] = &[
     (Form::Principal, 6, FormatLevel::V0_9), // with revoked certificates, or a token's time of issue
     (Form::Principal, 7, FormatLevel::V0_10), // with a sponsor, the action `own`, or a prefix `NAME-*`
     (Form::Principal, 8, FormatLevel::V0_10), // with logins
+    (Form::Principal, 9, FormatLevel::V0_11), // with a certificate that is revoked under any name
     (Form::Access, 1, FormatLevel::V0_7),
     (Form::Cursor, 1, FormatLevel::V0_7),
     (Form::Cursor, 2, FormatLevel::V0_8), // with states that were stored without records
     (Form::Cursor, 3, FormatLevel::V0_8), // with dead letters
     (Form::Cursor, 4, FormatLevel::V0_8), // with a commit
     (Form::Cursor, 5, FormatLevel::V0_10), // its worker reads compacted records, then another form
+    (Form::Cursor, 6, FormatLevel::V0_11), // its owner, then another form
     (Form::Cursors, 1, FormatLevel::V0_7),
     (Form::Cursors, 2, FormatLevel::V0_10), // with the lease of a lock whose cursor was deleted
     (Form::Archives, 1, FormatLevel::V0_8),
@@ -388,7 +393,7 @@ mod tests {
     fn every_level_names_the_version_that_brought_it() {
         let numbers = 0..=FormatLevel::HIGHEST.0 + 1;
         let named: Vec<_> = numbers.filter(|n| FormatLevel(*n).version().is_some()).collect();
-        assert_eq!(named, [1, 7, 13, 14, 15]);
+        assert_eq!(named, [1, 7, 13, 14, 15, 16]);
         // Otherwise a message would ask people to install a version that they already run.
         let numbers = |version: &str| -> Vec<u32> {
             version.split('.').map(|n| n.parse().expect("a number")).collect()

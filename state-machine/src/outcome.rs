@@ -83,6 +83,8 @@ pub enum Accepted {
     Forked(LogIndex),
     /// The log, and whether it knew the producer.
     ProducerEnded(Incarnation, bool),
+    /// The number of expired producers whose rows were removed.
+    ProducersExpired(u64),
     /// The revision of the table of principals that is in force, and where the audit record went, if
     /// there is one.
     AccessSet(AccessRevision, Vec<Appended>),
@@ -296,8 +298,7 @@ pub enum Refused {
     /// The producer has appended with a higher epoch of its own.
     #[error("this producer has appended to log {log:?} with the higher epoch {current}")]
     ProducerFenced { log: LogName, current: u32 },
-    /// The log remembers as many producers as it may. Only in groups of the first level: later ones
-    /// forget the producers that have been idle longest.
+    /// Only the outcome of entries of the first level ([`crate::producers::limited`]).
     #[error("log {log:?} remembers {limit} live producers, which is the limit")]
     TooManyProducers { log: LogName, limit: u64 },
     /// The trim offset is past the log's end.
@@ -351,6 +352,12 @@ pub enum Refused {
          but is not one, so the rule about the topic leaves it out; the rule for it is {action}:{log}"
     )]
     NoPartition { principal: String, action: Action, log: String },
+    /// The cursor has another owner, and no rule shares it.
+    #[error(
+        "the cursor {cursor} of log {log} belongs to {owner:?}, so {principal:?} may not use it. \
+         Choose another name, or share the log's cursors with the rule own:{log}"
+    )]
+    ForeignCursor { principal: Box<str>, log: LogName, cursor: CursorName, owner: Box<str> },
     /// The table of principals was changed concurrently.
     #[error(
         "the table of principals has revision {actual}, not {expected}: it was changed meanwhile"
@@ -408,7 +415,7 @@ pub enum Refused {
     NoRoom {
         /// The principal that created the log, or one of its sponsors.
         owner: String,
-        /// Bytes of the batches in all its logs.
+        /// Bytes of the batches, rows and producers in all its logs.
         stored_bytes: u64,
         limit: u64,
         /// What the command would add, if that alone exceeds the limit.
@@ -485,6 +492,12 @@ pub enum Refused {
         "log {0:?} is not a table. A log must be created as one: quorate log create NAME --table"
     )]
     NoTable(LogName),
+    /// A whole retention lacks a limit that the log has.
+    #[error(
+        "the new retention of log {0:?} leaves out a limit that the log has. To keep the limit, \
+         repeat it. To remove it, name it with an SDK or a command of release 0.11.0 or later"
+    )]
+    LimitLeftOut(LogName),
     /// The table's policy deletes rows, which its followers and caches would not notice.
     #[error(
         "log {0:?} can't be used by key in this way, because its topic's cleanup.policy deletes \
@@ -653,7 +666,7 @@ impl Refused {
             Self::DuplicateLog(_) => 14,
             Self::Overflow { .. } => 15,
             Self::Undecodable(_) => 16,
-            Self::NotAllowed { .. } | Self::NoPartition { .. } => 17,
+            Self::NotAllowed { .. } | Self::NoPartition { .. } | Self::ForeignCursor { .. } => 17,
             Self::AccessChanged { .. } => 18,
             Self::LastAdministrator => 19,
             Self::TooManyPrincipals { .. } => 20,
@@ -674,6 +687,7 @@ impl Refused {
             Self::LinkState { .. } => 35,
             Self::TooManyLinks { .. } => 36,
             Self::NoTable(_) => 37,
+            Self::LimitLeftOut(_) => 62,
             Self::NoKeyAccess(_) => 51,
             Self::Partitioned { .. } => 61,
             Self::RowsNotReady(_) => 52,

@@ -15,10 +15,10 @@ pub use quorate_proto::{
         CursorState, Cut, CutEnd, DeleteLink, DeliveredSpan, ExportResponse, ExtendLink,
         FinishCopy, FollowPeer, Fork, HistoryPoint, HoldNewLogsRequest, HoldingArchive,
         InspectRequest, InspectResponse, KeptRows, KnownLog, LinkKey, LinkLimits,
-        ListLinksResponse, LogChange, LogCopy, LogProbe, LogState, LogUpdate, LowerFork,
-        MirrorLogs, Open, OpenLink, Opened, ProbedLog, ProveRequest, ProveResponse, ProvenGroup,
-        Refill, Rows, Salvaged, StartRun, Unconfirmed, Voters, WrittenKeys,
-        change_link_request::Change,
+        ListLinksResponse, ListRevocationsResponse, LogChange, LogCopy, LogProbe, LogState,
+        LogUpdate, LowerFork, MirrorLogs, Open, OpenLink, Opened, ProbedLog, ProveRequest,
+        ProveResponse, ProvenGroup, Refill, Rows, Salvaged, StartRun, Unconfirmed, Voters,
+        WrittenKeys, change_link_request::Change,
     },
     v1::{Ancestor, Row, TableLimits},
 };
@@ -38,7 +38,7 @@ use crate::{
 pub const MAX_REQUEST_BYTES: usize = quorate_packing::MAX_LARGE_BATCH_BYTES + 256 * 1024;
 
 /// The highest format level whose fields this release passes on in a copy.
-pub const FORMAT_LEVEL: u32 = 15;
+pub const FORMAT_LEVEL: u32 = 16;
 
 /// The name under which a group's leader is remembered. No log has it.
 fn route_to(group: u32) -> String {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::{Table, TableLimits, TableOptions};
+use super::{Table, TableLimitsChange, TableOptions};
 use crate::{
     append::Appended,
     attributes::Attributes,
@@ -23,8 +23,8 @@ pub(super) fn ttl_ms(ttl: Duration) -> Result<u64> {
 }
 
 impl Table {
-    /// Sets the value of a key that expires after `ttl`, unless it is written again. The cluster
-    /// then deletes the row, usually within a second; until then, reads and conditions see it.
+    /// Sets the value of a key that expires after `ttl`, unless it is written again. The row
+    /// is then absent for reads and conditions, and the cluster later appends its deletion.
     ///
     /// # Errors
     /// The same as [`Write::commit`](super::Write::commit). It is refused if `ttl` is zero.
@@ -54,27 +54,23 @@ impl Client {
     }
 
     /// Sets or removes a table's default time to live. It applies to existing rows too: those that
-    /// are older, and have no time to live of their own, are deleted at once.
+    /// are older, and have no time to live of their own, expire at once.
     ///
     /// # Errors
-    /// The same as [`Self::describe_log`] and [`Self::set_table_limits`].
+    /// The same as [`Self::change_table_limits`].
     pub async fn set_default_ttl(
         &self,
         name: &str,
         ttl: Option<Duration>,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        let wanted = ttl.map(ttl_ms).transpose()?;
-        let (log, _) = self.describe_log(name, &Consistency::linearizable()).await?;
-        let limits = log.table.as_ref().and_then(|table| table.limits.as_ref());
-        let limits = limits.map(TableLimits::from).unwrap_or_default();
-        let incarnation = incarnation.or(Some(log.incarnation));
-        let change = wanted.or(log.default_ttl_ms().map(|_| 0));
-        self.send_table_limits(name, &limits, change, incarnation).await
+        let unset = ttl.is_none().then_some(crate::LimitKind::DefaultTtl).into_iter().collect();
+        let change = TableLimitsChange { default_ttl: ttl, unset, ..TableLimitsChange::default() };
+        self.change_table_limits(name, &change, incarnation).await
     }
 
-    /// Turns the expiry of a table's rows on or off. A restore leaves it off. Rows go on aging meanwhile,
-    /// so turning it on deletes those whose time has passed.
+    /// Turns the deletion of a table's expired rows on or off. A restore leaves it off. Such rows read
+    /// as absent either way.
     ///
     /// # Errors
     /// The same as [`Self::describe_log`] and [`Self::set_table_limits`].
@@ -94,6 +90,7 @@ impl Client {
             limits: log.table.and_then(|table| table.limits),
             incarnation: incarnation.or(Some(log.incarnation)),
             cleanup: None,
+            unset: None,
             expiry: Some(on),
         };
         self.change_table(name, request).await

@@ -58,7 +58,7 @@ pub use self::{
     lock::LockArgs,
     log::{
         LogArgs, LogCommand, RetentionArgs, SetRetentionArgs, SetTableLimitsArgs, Switch,
-        TableLimit, TableLimitsArgs,
+        TableLimitsArgs,
     },
     member::{
         AddArgs, DrainArgs, LeadArgs, ListArgs, MemberArgs, MemberCommand, RemoveArgs, ReplaceArgs,
@@ -92,8 +92,7 @@ Examples:
 `quorate COMMAND --help` has examples for each command. To start a cluster on this machine, run \
 `quorate dev`. To measure throughput and latency, use the program `quorate-bench`.
 
-Durations and sizes have units: 500ms, 1h 30m, 7d; 64KiB, 1.5GB (all sizes are binary). A number \
-without a unit is seconds or bytes, with a warning.
+Durations and sizes need units: 500ms, 1h 30m, 7d; 64KiB, 1.5GB (all sizes are binary).
 
 Exit codes:
   0    success
@@ -231,7 +230,7 @@ mod tests {
     fn contradictions_are_refused() {
         for line in [
             "quorate read l --from 1 --last 2",
-            "quorate read l --from-timestamp 1 --last 2",
+            "quorate read l --from-timestamp 1h --last 2",
             "quorate append l --producer-id xyz",
             "quorate append l --producer-id 00112233445566778899aabbccddeeff --expected-offset 3",
             "quorate append l --batch-records 0",

@@ -43,10 +43,10 @@ fails, the tail continues on another node, and no record is lost or repeated.";
 pub struct Start {
     /// Start at an offset, oldest, end, or the first record of a time or later: how long ago (10m,
     /// 3d), 08:30, yesterday, 2026-11-21 08:30, 2026-11-21T08:30:00Z, or @ and a Unix time
-    #[arg(long, value_name = "PLACE")]
+    #[arg(long, value_name = "PLACE", value_parser = Place::read_start)]
     pub from: Option<Place>,
     /// The same as --from, except that a number is a Unix time
-    #[arg(long, value_name = "TIME", value_parser = moment::parse, hide_short_help = true)]
+    #[arg(long, value_name = "TIME", value_parser = moment::parse_read_start, hide_short_help = true)]
     pub from_timestamp: Option<Moment>,
     /// Start with the last N records
     #[arg(long, value_name = "N")]
@@ -126,7 +126,7 @@ pub struct TailArgs {
     pub compacted: bool,
     /// How fresh the node must prove its data to be, once a second: linearizable, bounded:TIME (at
     /// most that old: bounded:500ms), eventual (no proof), or log (the log's own level)
-    #[arg(long, value_name = "LEVEL", default_value = "eventual", value_parser = parse_consistency)]
+    #[arg(long, value_name = "LEVEL", default_value = "log", value_parser = parse_consistency)]
     pub consistency: Consistency,
     /// Wait until the log has reached this bookmark, which an append or a read at any site has reported
     #[arg(long, value_name = "INCARNATION:OFFSET")]

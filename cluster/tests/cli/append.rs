@@ -8,6 +8,9 @@ use crate::cluster::{Cluster, Guard, text};
 
 const PRODUCER: &str = "0123456789abcdef0123456789abcdef";
 
+/// The lines are random bytes, which are no text.
+const RAW: [&str; 2] = ["--encoding", "raw"];
+
 /// Random lines of different lengths, the last one without a line feed.
 fn lines(seed: u64, count: usize) -> Vec<u8> {
     let mut rng = SmallRng::seed_from_u64(seed);
@@ -43,7 +46,7 @@ fn with_line_feed(mut input: Vec<u8>) -> Vec<u8> {
 fn append_args<'a>(file: &'a Path, more: &[&'a str]) -> Vec<&'a str> {
     let file = file.to_str().expect("UTF-8");
     let fixed = ["append", "l", file, "--producer-id", PRODUCER, "--batch-records", "50"];
-    [&fixed, more].concat()
+    [&fixed[..], &RAW, more].concat()
 }
 
 /// The client is killed at several points, once together with the leader. In the end, every replica has
@@ -115,7 +118,7 @@ fn another_input_is_refused() {
     let batched_otherwise = ["append", "l", file.to_str().unwrap(), "--producer-id", PRODUCER];
     assert!(
         cluster
-            .ok(&batched_otherwise)
+            .ok(&[&batched_otherwise[..], &RAW].concat())
             .starts_with("nothing to append: the log already has all 500 records")
     );
     unchanged("other batches");
@@ -164,12 +167,13 @@ fn what_a_record_is() {
     assert_eq!(append(&["--format", "null"], b"c\nd\0\0e").0, Some(0));
     assert_eq!(append(&["--format", "len-prefixed"], b"\0\0\0\x02f\n\0\0\0\0").0, Some(0));
     assert_eq!(append(&["--format", "whole"], b"g\nh\n").0, Some(0));
-    assert_eq!(append(&["--key-separator", "="], b"k=v\nnone\n").0, Some(0));
+    assert_eq!(append(&["--key-separator", "="], b"k=v\n").0, Some(0));
+    assert_eq!(append(&[], b"none\n").0, Some(0));
     let json = cluster.ok(&["read", "l", "--format", "json"]);
     let records: Vec<serde_json::Value> =
         json.lines().map(|l| serde_json::from_str(l).unwrap()).collect();
     let values: Vec<&str> = records.iter().map(|r| r["value"].as_str().unwrap()).collect();
-    assert_eq!(values, ["a\r", "", "b", "c\nd", "", "e", "f\n", "", "g\nh\n", "v", "none"]);
+    assert_eq!(values, ["a", "", "b", "c\nd", "", "e", "f\n", "", "g\nh\n", "v", "none"]);
     assert_eq!((&records[9]["key"], &records[10]["key"]), (&"k".into(), &serde_json::Value::Null));
 
     let (code, message) = append(&["--format", "len-prefixed"], b"\0\0\0\x09short");

@@ -2,7 +2,8 @@
 
 use std::{fs, io::Write as _, path::Path, process::Stdio, time::Duration};
 
-use quorate_client::{Client, OutboxError, Record};
+use quorate_client::{Acknowledgement, ClaimOptions, Client, OutboxError, Record};
+use quorate_proto::reserved::LAGGING_STATE;
 
 use crate::{
     cluster::{Cluster, Guard, TIMEOUT, text},
@@ -57,6 +58,50 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
+/// Marks the cursor of the only outbox, as the promotion of a partial copy does.
+fn mark_as_lagging(cluster: &Cluster) {
+    let listing = cluster.ok(&["cursor", "list", "l"]);
+    let cursor = listing.split_whitespace().find(|word| word.starts_with("_progress.")).unwrap();
+    let client = client_of(cluster);
+    cluster.wait("a claim on the outbox's cursor", |_| {
+        block_on(async {
+            let claimed = client.claim("l", cursor, &ClaimOptions::default()).await.unwrap();
+            let Some(claim) = claimed.claim else { return false };
+            let acknowledgement = Acknowledgement {
+                log: "l".to_owned(),
+                cursor: cursor.to_owned(),
+                claim,
+                state: Some([&[LAGGING_STATE], &claimed.state[..]].concat().into()),
+                release: true,
+                ..Acknowledgement::default()
+            };
+            client.acknowledge(&acknowledgement).await.unwrap();
+            true
+        })
+    });
+}
+
+#[test]
+fn an_outbox_whose_cursor_may_lag_stops_unless_it_has_no_later_records() {
+    let mut cluster = Cluster::of(1);
+    prepare(&cluster);
+    let dir = cluster.path("outbox");
+    assert_ends(stage(&cluster, &dir, &[], &lines(0..2)), 0, "delivered 2 records");
+    mark_as_lagging(&cluster);
+    assert_eq!(stage(&cluster, &dir, &[], "").0, 0);
+    assert_ends(stage(&cluster, &dir, &[], &lines(2..4)), 0, "delivered 2 records");
+
+    mark_as_lagging(&cluster);
+    cluster.kill_node(1);
+    assert_ends(stage(&cluster, &dir, &["--timeout", "200ms"], &lines(4..6)), 5, "only staged");
+    cluster.start_node(1);
+    let (code, said) = stage(&cluster, &dir, &["--timeout", "60s"], "");
+    assert!(code != 0 && said.contains("--outbox-recover"), "exit code {code}: {said}");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..4));
+    assert_ends(stage(&cluster, &dir, &["--outbox-recover"], ""), 0, "delivered 2 records");
+    assert_eq!(cluster.ok(&["read", "l"]), lines(0..6));
+}
+
 #[test]
 fn records_staged_offline_arrive_once_and_in_order() {
     let mut cluster = Cluster::of(1);
@@ -85,7 +130,7 @@ fn records_staged_offline_arrive_once_and_in_order() {
 
     cluster.ok(&["log", "delete", "l", "--yes"]);
     assert_ends(stage(&cluster, &dir, &[], "new\n"), 3, "1 record undelivered");
-    assert_ends(stage(&cluster, &dir, &["--create"], ""), 1, "does not know this outbox");
+    assert_ends(stage(&cluster, &dir, &["--create"], ""), 1, "does not know what this outbox");
     assert_ends(stage(&cluster, &dir, &["--outbox-recover"], ""), 0, "delivered 1 record");
     assert_eq!(cluster.ok(&["read", "l"]), "new\n");
 }
@@ -160,7 +205,8 @@ fn refused_records_are_set_aside_and_the_others_arrive_once() {
     let dir = cluster.path("outbox");
     let folder = dir.to_str().unwrap();
     let keyed = ["--key-separator", "="];
-    assert_ends(stage(&cluster, &dir, &keyed, "a=1\nno key\nb=2\n"), 3, "set aside 1 record");
+    let records = r#"{"key": "a", "value": "1"} "no key" {"key": "b", "value": "2"}"#;
+    assert_ends(stage(&cluster, &dir, &["--format", "json"], records), 3, "set aside 1 record");
     assert_ends(stage(&cluster, &dir, &keyed, "c=3\n"), 0, "has 1 record set aside");
     block_on(async {
         let outbox = client_of(&cluster).outbox(&dir, "l").open().await.unwrap();
@@ -193,8 +239,8 @@ fn a_record_that_exceeds_a_whole_limit_is_set_aside_alone() {
     let cluster = Cluster::of(1);
     prepare(&cluster);
     let input = format!("a=1\nlarge={}\nb=2\n", "x".repeat(2000));
-    let log = ["--max-bytes", "1000", "--refuse-when-full"];
-    let table = ["--table", "--max-table-bytes", "1000"];
+    let log = ["--max-bytes", "1000B", "--refuse-when-full"];
+    let table = ["--table", "--max-table-bytes", "1000B"];
     for (folder, limit) in [("log", log), ("table", table)] {
         cluster.ok(&["log", "delete", "l", "--yes"]);
         cluster.ok(&[&["log", "create", "l"][..], &limit].concat());

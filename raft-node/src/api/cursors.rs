@@ -5,13 +5,14 @@ use quorate_proto::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgement, ClaimRequest, ClaimResponse,
     CommitCursorRequest, CommitCursorResponse, CursorClaim, CursorCommit, CursorHold, CursorInfo,
     CursorJobs, CursorMode, CursorPlace, DeleteCursorRequest, DeleteCursorResponse,
-    DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan, MissedSpan, OffsetSpan,
-    SetCursorRequest, SetCursorResponse, cursor_place::Place,
+    DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan, LimitKind, MissedSpan,
+    OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
+    access::PrincipalName,
     command::{
-        Acknowledge, AppendPart, ClaimRecords, CommitCursor, CursorId, Decided, DeleteCursor,
-        Release, SetCursor,
+        Acknowledge, AppendPart, ChangeHold, ClaimRecords, CommitCursor, CursorId, Decided,
+        DeleteCursor, GroupOwner, Release, SetCursor,
     },
     cursor::{
         Ack, Ask, Claimed, Cursor, CursorName, Hold, KAFKA_PREFIX, Mode, Span, Start,
@@ -27,7 +28,9 @@ use super::{
     access::Caller,
     context::{Context, Deadline},
     errors::ApiError,
-    idle_claims, read, refill,
+    idle_claims,
+    limit_edits::{self, Unset},
+    read, refill,
 };
 use crate::observe::metrics::Name;
 
@@ -294,7 +297,22 @@ fn committed(cursor: &Cursor) -> Option<CursorCommit> {
 }
 
 pub(super) fn info(found: CursorDescription) -> CursorInfo {
-    let CursorDescription { name, cursor, records, jobs, bytes, missed, oldest, now } = found;
+    let CursorDescription {
+        name,
+        cursor,
+        has_owner_lapsed,
+        records,
+        jobs,
+        bytes,
+        missed,
+        oldest,
+        now,
+    } = found;
+    let owner_if = |shown: bool| {
+        cursor.owner.as_ref().filter(|_| shown).map(ToString::to_string).unwrap_or_default()
+    };
+    let owner = owner_if(!has_owner_lapsed);
+    let lapsed_owner = owner_if(has_owner_lapsed);
     let claims = cursor.claims.iter().map(|claim| CursorClaim {
         claim: claim.number,
         worker: claim.worker.to_string(),
@@ -327,6 +345,8 @@ pub(super) fn info(found: CursorDescription) -> CursorInfo {
         dead_letters: cursor.dead_letters.as_ref().map_or(0, |(count, _)| *count),
         dead_letter_log: cursor.dead_letters.map(|(_, log)| log.to_string()).unwrap_or_default(),
         state: cursor.state,
+        owner,
+        lapsed_owner,
     }
 }
 
@@ -378,11 +398,20 @@ pub(super) async fn set(
     let hold = request.hold.map(|hold| Hold { bytes: hold.max_bytes, age_ms: hold.max_age_ms });
     let mode = mode(request.mode)?;
     let (log, name) = (id.log.clone(), id.name.clone());
-    let command = SetCursor { id, mode, to, hold };
+    let sets_limit = hold.is_some_and(|hold| hold.is_some());
+    let merges = request.unset.is_some() || sets_limit && limit_edits::are_merged(context, group)?;
+    let command = if merges {
+        let given = hold.unwrap_or_default();
+        let unset = Unset::new(request.unset, "a hold", &[LimitKind::MaxBytes, LimitKind::MaxAge])?;
+        let bytes = unset.edit(LimitKind::MaxBytes, given.bytes)?;
+        let age_ms = unset.edit(LimitKind::MaxAge, given.age_ms)?;
+        caller.asks(ChangeHold { id, mode, to, bytes, age_ms })
+    } else {
+        caller.asks(SetCursor { id, mode, to, hold })
+    };
     // Looked up first: after the change, a refusal without effect would be false.
     let replica = context.replicas.get(group)?;
-    let (outcome, (incarnation, cursor)) =
-        context.execute(group, caller.asks(command), deadline).await?;
+    let (outcome, (incarnation, cursor)) = context.execute(group, command, deadline).await?;
     // This node has applied the change.
     let view = replica.group().view()?;
     let described = match view.log(&log)? {
@@ -415,7 +444,12 @@ pub(super) async fn commit(
     at_most("the number of bytes in `state`", state.len() as u64, MAX_CURSOR_STATE_BYTES as u64)?;
     let decided = request.decided.map(|wire| Decided { replaces_epoch: wire.replaces_epoch });
     let log = id.log.clone();
-    let command = CommitCursor { id, offset: Offset(offset), epoch, state, decided };
+    let owner = match request.owner.as_deref() {
+        None => GroupOwner::Unknown,
+        Some("") => GroupOwner::Nobody,
+        Some(name) => GroupOwner::Named(PrincipalName::new(name)?),
+    };
+    let command = CommitCursor { id, offset: Offset(offset), epoch, state, decided, owner };
     let mut done = context.execute(group, caller.asks(command), deadline).await;
     if request.decided.is_some() {
         done = refill::review(context, group, &log, done);

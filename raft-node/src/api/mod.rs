@@ -49,6 +49,7 @@ mod kafka_gateways;
 mod kept_views;
 pub mod leadership;
 mod levels;
+mod limit_edits;
 pub mod links;
 pub mod logs;
 mod lost_records;
@@ -78,6 +79,7 @@ mod status;
 mod storage_quota;
 pub mod submitted;
 mod tables;
+mod tick;
 pub mod topic_shares;
 #[cfg(feature = "planted")]
 mod torn_batch;

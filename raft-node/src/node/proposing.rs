@@ -9,7 +9,8 @@ use crate::{
     replicas::Replica,
     runtime,
     write::{
-        compaction::Compactor, expiry::Expirer, floor, grace::Grace, retention, splits::Finisher,
+        compaction::Compactor, expiry::Expirer, floor, grace::Grace, producers::Sweeper, retention,
+        splits::Finisher,
     },
 };
 
@@ -44,6 +45,13 @@ impl<L: RaftLog + LogSize> Groups<L> {
             disk: context.disk.clone(),
             stamps: replica.stamps.clone(),
         };
+        let sweeper = Sweeper {
+            group: group.clone(),
+            proposer: proposer.clone(),
+            admission: admission.clone(),
+            disk: context.disk.clone(),
+            stamps: replica.stamps.clone(),
+        };
         let levels = context.levels.clone().run(group.clone(), proposer.clone(), admission.clone());
         let splits = Finisher {
             group: group.clone(),
@@ -57,13 +65,18 @@ impl<L: RaftLog + LogSize> Groups<L> {
         };
         let principals = access::copy_to(context.clone(), group.clone(), proposer.clone());
         replica.own([
-            runtime::spawn(floor::reach(group.clone(), replica.stamps.clone())),
+            runtime::spawn(floor::reach(
+                group.clone(),
+                replica.stamps.clone(),
+                context.levels.clone(),
+            )),
             runtime::spawn(from_floor_on(group.clone(), splits.run())),
             runtime::spawn(context.placement.clone().follow_leaders(group.clone())),
             edge.spawn(grace.watch(group.clone(), replica.contact.clone())),
             edge.spawn(from_floor_on(group.clone(), retention)),
             edge.spawn(from_floor_on(group.clone(), compactor.run())),
             edge.spawn(from_floor_on(group.clone(), expirer.run())),
+            edge.spawn(from_floor_on(group.clone(), sweeper.run())),
             runtime::spawn(from_floor_on(group.clone(), levels)),
             runtime::spawn(from_floor_on(group.clone(), principals)),
         ]);

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{
     Grant,
-    rules::{Action, Actions, Logs, Rule},
+    rules::{Action, Logs, Rule},
 };
 use crate::{
     limits::check_principal_name,
@@ -56,6 +56,8 @@ pub struct RevokedCertificate {
     pub digest: [u8; 8],
     /// The end of its validity.
     pub expires: TimestampMs,
+    /// It is refused whichever principal it names. Only an administrator may revoke one in that way.
+    pub any_name: bool,
 }
 
 /// A principal's limits. `None`: unlimited.
@@ -253,18 +255,14 @@ impl Principal {
             && self.quotas == Quotas::default()
     }
 
-    /// Its row in the groups other than group 0. Apply needs neither times of issue, labels of logins, revoked
-    /// certificates nor the action `own`, so the copy leaves those out.
+    /// Its row in the groups other than group 0. Apply needs neither times of issue, labels of logins nor revoked
+    /// certificates, so the copy leaves those out.
     #[must_use]
     pub fn copy_for_other_groups(mut self) -> Self {
         for token in &mut self.tokens {
             token.issued = None;
             token.login = None;
         }
-        for rule in &mut self.rules {
-            rule.actions = rule.actions.iter().filter(|action| *action != Action::Own).collect();
-        }
-        self.rules.retain(|rule| rule.actions != Actions::default());
         self.revoked_certificates.clear();
         self
     }
@@ -272,6 +270,11 @@ impl Principal {
     pub(super) fn has_credential_history(&self) -> bool {
         !self.revoked_certificates.is_empty()
             || self.tokens.iter().any(|token| token.issued.is_some())
+    }
+
+    /// Whether it needs format level 16.
+    pub(super) fn revokes_any_name(&self) -> bool {
+        self.revoked_certificates.iter().any(|certificate| certificate.any_name)
     }
 
     /// Whether it needs format level 14.

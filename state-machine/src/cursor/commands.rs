@@ -9,7 +9,7 @@ use super::{
         store_acknowledged, summary, would_trim_unread, wrong_mode,
     },
     codec::{ack, id, mode, put_ack, put_id, put_start, start},
-    lock, mirror, retries,
+    lock, mirror, owner, retries,
 };
 use crate::{
     access::{
@@ -137,6 +137,10 @@ impl Replicated for ClaimRecords {
                 return refuse(Refused::CursorNotFound { log, cursor });
             }
         };
+        if let Some(refused) = owner::check(session, id, &cursor, context.principal)? {
+            return refuse(refused);
+        }
+        owner::take(session, id, &mut cursor, context.principal)?;
         if let Some((mode, _)) = ask.create
             && mode != cursor.mode
         {
@@ -258,8 +262,9 @@ impl Replicated for Acknowledge {
         Permission::all([]).and_cursors([&self.id])
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
-        let acknowledged = or_refuse!(acknowledge(session, &self.id, &self.ack, false)?);
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
+        let Self { id, ack } = self;
+        let acknowledged = or_refuse!(acknowledge(session, context.principal, id, ack, false)?);
         store_acknowledged(session, acknowledged)
     }
 }
@@ -293,11 +298,12 @@ impl Replicated for Release {
         Permission::all([]).and_cursors([&self.id])
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let release = |cursor: &mut Cursor, scene| {
             cursor.release_untried(self.claim, self.untried_from, scene)
         };
-        let acknowledged = or_refuse!(settle(session, &self.id, self.claim, &[], release)?);
+        let settled = settle(session, context.principal, &self.id, self.claim, &[], release)?;
+        let acknowledged = or_refuse!(settled);
         store_acknowledged(session, acknowledged)
     }
 }
@@ -371,6 +377,12 @@ impl Replicated for SetCursor {
             cursor.position = offset_of(&log, Start::Oldest, compacted);
         }
         if let Some(to) = to {
+            // Only the coordinator knows whether the group has members, whose next commit would undo the move.
+            if cursor.has_coordinator() && session.has(FormatLevel::V0_11) {
+                let why = "it has the offset of a Kafka group, whose members would overwrite a move. Stop them, \
+                           and use `kafka-consumer-groups.sh --reset-offsets` or a Kafka admin client";
+                return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
+            }
             let to = offset_of(&log, *to, compacted);
             if to > log.next_offset {
                 return refuse(beyond(id, to, &log));
@@ -434,7 +446,7 @@ impl Replicated for DeleteCursor {
         }
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
         let id = &self.id;
         let log = or_refuse!(mirror::find(session, id)?);
         let (of, name) = (log.incarnation, id.name.as_str());
@@ -442,6 +454,9 @@ impl Replicated for DeleteCursor {
         let exists = found.is_some();
         let refuse = |refused| Ok(Done::refused(Some(&log), refused));
         if let Some(cursor) = &found {
+            if let Some(refused) = owner::check(session, id, cursor, context.principal)? {
+                return refuse(refused);
+            }
             let holds = i64::from(cursor.hold.is_some());
             if let Err(refused) = count(session, &log, &id.log, (-1, -holds), Some(cursor))? {
                 return refuse(refused);

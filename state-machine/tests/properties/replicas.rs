@@ -98,6 +98,9 @@ fn changed(command: &Command, choice: usize) -> Command {
         Command::ExpireRows(_) | Command::DeleteRows(_) => {
             unreachable!("these streams have no tables")
         }
+        Command::ChangeRetention(change) => change.is_whole ^= true,
+        Command::ChangeTableLimits(change) => change.name = other(&change.name),
+        Command::ChangeHold(change) => change.id.log = other(&change.id.log),
         Command::SetAttributes(set) => set.name = other(&set.name),
         Command::CommitCursor(commit) => commit.epoch ^= 1,
         Command::DeleteLog(DeleteLog { name, incarnation }) => match choice % 2 {
@@ -120,6 +123,7 @@ fn changed(command: &Command, choice: usize) -> Command {
         }
         Command::Retain(Retain { incarnation, .. }) => incarnation.0 = flip(incarnation.0),
         Command::RaiseLevel(RaiseLevel { level, .. }) => level.0 = flip(level.0.into()) as u32,
+        Command::ExpireProducers(step) => step.name = other(&step.name),
         Command::EndProducer(EndProducer { producer, .. }) => producer.0[0] ^= 1,
         Command::As { command, .. } => **command = changed(command, choice),
         Command::SetAccess(change) => change.expected.0 ^= 1,

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use quorate_client::GetAccessResponse;
 use quorate_kit::{
-    access::{Access, RevokedCertificate, Withdrawal, is_removed},
+    access::{Access, RevokedCertificate},
     exit::{Exit, Failure},
     options::Global,
     output::Output,
@@ -14,22 +14,20 @@ use quorate_tls::identity::Identity;
 use serde_json::json;
 
 use super::files;
-use crate::{
-    args::RevokeCertificateArgs,
-    commands::access::{
-        finish_credential,
-        revoke::{Taken, at_other_sites, with_other_sites},
-    },
-};
+use crate::{args::RevokeCertificateArgs, commands::access::finish_credential};
 
 /// What the revocation of a node's certificate doesn't cover.
 const NODE_REMARK: &str = "! clients still take its holder for a node until you replace the authority; \
     see the manual, \"Rotating credentials\"";
 
+/// What no revocation covers in an open cluster.
+const OPEN_REMARK: &str =
+    "! until you run quorate access enforce, its holder can call without any certificate";
+
 /// Revokes the certificate.
 ///
 /// # Errors
-/// It is no client's or node's certificate, or the cluster refuses the change.
+/// It is no client's or node's certificate, its principal is unknown, or the cluster refuses the change.
 pub async fn run(
     args: &RevokeCertificateArgs,
     global: &Global,
@@ -44,20 +42,25 @@ pub async fn run(
     };
     let RevokedCertificate { principal, id } = &certificate;
     let is_node = principal == NODES_PRINCIPAL;
+    let is_name_certain = is_node || args.file.is_some() || args.force;
     let edit = |table: &GetAccessResponse| {
-        let remarks =
-            if is_node { vec![NODE_REMARK.to_owned()] } else { remarks(table, principal) };
-        Ok((RevokedCertificate::request(std::slice::from_ref(&certificate)), remarks))
+        // Only an administrator's revocation counts under any name, so a typing error could leave the certificate valid.
+        if !is_name_certain && table.principals.iter().all(|known| known.name != *principal) {
+            let what = format!("no principal is named {principal:?}; nothing was revoked");
+            return Err(Failure::refused(what).advise(
+                "quorate access list shows the names; if the certificate has this one, add --force",
+            ));
+        }
+        let is_open = !table.enforced && table.administrators.is_empty();
+        let remark = if is_node { Some(NODE_REMARK) } else { is_open.then_some(OPEN_REMARK) };
+        let mut request = RevokedCertificate::request(std::slice::from_ref(&certificate));
+        request.revoke_certificates[0].any_name = !is_name_certain;
+        Ok((request, remark))
     };
-    let updated = Access::new(global)?.update(None, edit).await;
-    // A node's certificate admits it only to its own cluster.
-    let taken = (!is_node).then(|| Taken {
-        withdrawal: Withdrawal::Certificate(certificate.clone()),
-        command: format!("quorate {}", certificate.subcommand()),
-    });
-    let elsewhere = at_other_sites(taken, &updated, global, output).await;
-    let (done, remarks) = updated?;
-    remarks.iter().for_each(|remark| output.note(remark));
+    let (done, remark) = Access::new(global)?.update(None, edit).await?;
+    if let Some(remark) = remark {
+        output.note(remark);
+    }
     let document = json!({
         "principal": principal,
         "id": id,
@@ -65,8 +68,7 @@ pub async fn run(
         "unconfirmed_nodes": done.unconfirmed_nodes,
     });
     let text = || format!("the certificate {id} of {principal} is revoked\n");
-    let document = with_other_sites(document, &elsewhere);
-    Ok(elsewhere.exit(finish_credential(&done.unconfirmed_nodes, &document, text, output)?))
+    finish_credential(&done.unconfirmed_nodes, &document, text, output)
 }
 
 fn in_file(file: &Path) -> Result<RevokedCertificate, Failure> {
@@ -87,21 +89,4 @@ fn in_file(file: &Path) -> Result<RevokedCertificate, Failure> {
         })?,
     };
     Ok(RevokedCertificate { principal: principal.to_owned(), id: certificate.id.to_string() })
-}
-
-/// What the revocation doesn't cover in the cluster with this table.
-fn remarks(table: &GetAccessResponse, name: &str) -> Vec<String> {
-    let mut remarks = Vec::new();
-    if !table.principals.iter().any(|principal| principal.name == name && !is_removed(principal)) {
-        remarks.push(format!(
-            "! no principal is named {name}; one that is added later refuses the certificate"
-        ));
-    }
-    if !table.enforced && table.administrators.is_empty() {
-        remarks.push(
-            "! until you run quorate access enforce, its holder can call without any certificate"
-                .to_owned(),
-        );
-    }
-    remarks
 }

@@ -1,7 +1,7 @@
 //! Whether a certificate is revoked: on a list next to it, or in the cluster.
 //!
 //! Renewing is how an operator repairs a cluster or a credential that has stopped working. So a
-//! cluster that can't be asked is never an error, and only leaves the standing unknown.
+//! cluster that can't be asked only leaves the standing unknown, which the operator can overrule.
 
 use std::{cell::OnceCell, path::Path};
 
@@ -144,7 +144,20 @@ impl Answer {
             Self::Principals { cluster_id, principals } => {
                 let id = certificate.id.to_string();
                 let issued_for = certificate.identity.as_ref().map(Identity::cluster);
-                if principals.iter().any(|principal| principal.revoked_certificates.contains(&id)) {
+                let own = principals
+                    .iter()
+                    .filter(|it| Some(it.name.as_str()) == certificate.principal());
+                let is_cut_off =
+                    own.flat_map(|principal| &principal.revoked_certificates).any(|revoked| {
+                        revoked
+                            .parse::<CertificateId>()
+                            .is_ok_and(|it| it.cuts_off(certificate.issued()))
+                    });
+                if is_cut_off
+                    || principals
+                        .iter()
+                        .any(|principal| principal.revoked_certificates.contains(&id))
+                {
                     Standing::Revoked("revoked in the cluster".to_owned())
                 } else if let Some(other) =
                     issued_for.filter(|id| id.as_bytes()[..] != cluster_id[..])

@@ -5,7 +5,10 @@ use std::{
     time::Duration,
 };
 
-use quorate_client::{Client, Consistency, LogInfo, OnFull, RetentionPolicy, table::TableLimits};
+use quorate_client::{
+    Client, Consistency, LogInfo, OnFull, RetentionPolicy,
+    table::{TableLimits, TableLimitsChange},
+};
 use quorate_kit::{
     confirm,
     exit::Failure,
@@ -15,7 +18,7 @@ use quorate_kit::{
 };
 use quorate_proto::v1::CleanupPolicy;
 
-use crate::args::{SetTableLimitsArgs, Switch, TableLimit, TableLimitsArgs};
+use crate::args::{SetTableLimitsArgs, Switch, TableLimitsArgs};
 
 /// Whether the table has all the given limits.
 pub(super) fn has_limits(log: &LogInfo, given: TableLimitsArgs) -> bool {
@@ -55,10 +58,10 @@ pub(super) fn note_retention(log: &LogInfo, output: Output) {
     }
 }
 
-/// Says that a shorter default applies to existing rows, and on a terminal asks first.
+/// A shorter default deletes existing rows, so it needs a confirmation, also in a script.
 fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Result<(), Failure> {
     let rows = log.table.as_ref().map_or(0, |table| table.keys.saturating_sub(table.keys_with_ttl));
-    if rows == 0 || default_ttl(log).is_some_and(|old| old <= ttl) {
+    if yes || rows == 0 || default_ttl(log).is_some_and(|old| old <= ttl) {
         return Ok(());
     }
     output.note(&format!(
@@ -66,19 +69,14 @@ fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Resul
         units::duration(ttl),
         units::grouped(rows)
     ));
-    match !yes && io::stdin().is_terminal() {
-        true => {
-            confirm::ask(&format!("Set the time to live of {}?", log.name), "nothing was changed")
-        }
-        false => Ok(()),
-    }
+    confirm::ask(&format!("Set the time to live of {}?", log.name), "nothing was changed")
 }
 
 fn is_expiry_off(log: &LogInfo) -> bool {
     log.table.is_some_and(|table| table.expiry_off)
 }
 
-/// Says how many rows expire at once if expiry is turned on, and on a terminal asks first.
+/// Says how many rows are deleted at once if expiry is turned on, and on a terminal asks first.
 async fn confirm_expiry(
     client: &Client,
     log: &LogInfo,
@@ -101,7 +99,7 @@ async fn confirm_expiry(
         return Ok(());
     }
     output.note(&format!(
-        "rows that are past their time to live expire at once (at most {})",
+        "rows that have expired are deleted at once (at most {})",
         units::grouped(rows)
     ));
     if !yes && io::stdin().is_terminal() {
@@ -131,7 +129,11 @@ pub(super) fn limits_text(log: &LogInfo) -> String {
             .schedule_target()
             .map(|log| format!("; due rows are appended to {log}"))
             .unwrap_or_default()
-        + if is_expiry_off(log) { "; expiry is off, so no row expires" } else { "" }
+        + match (is_expiry_off(log), log.schedule_target()) {
+            (false, _) => "",
+            (true, None) => "; expiry is off, so expired rows are not deleted",
+            (true, Some(_)) => "; expiry is off, so the delivery is paused",
+        }
 }
 
 /// For people: `1,200 keys`. `None` unless the log is a table.
@@ -167,19 +169,6 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<(), Failure> {
     let SetTableLimitsArgs { name, limits: given, unset, expiry, yes } = args;
-    let both = |option: &str| Failure::usage(format!("{option} is both set and unset"));
-    let unset_bytes = unset.contains(&TableLimit::MaxTableBytes);
-    let unset_deletions = unset.contains(&TableLimit::KeepDeletions);
-    if unset_bytes && given.max_table_bytes.is_some() {
-        return Err(both("--max-table-bytes"));
-    }
-    if unset_deletions && given.keep_deletions.is_some() {
-        return Err(both("--keep-deletions"));
-    }
-    let unset_ttl = unset.contains(&TableLimit::DefaultTtl);
-    if unset_ttl && given.default_ttl.is_some() {
-        return Err(both("--default-ttl"));
-    }
     let (mut log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
     if log.table.is_none() {
         return Err(Failure::refused(format!("the log {name} is not a table"))
@@ -196,16 +185,12 @@ pub(super) async fn run(
         _ => {}
     }
     if given.any() || !unset.is_empty() {
-        let old = limits(&log);
-        let kept = TableLimits {
-            max_bytes: old.max_bytes.filter(|_| !unset_bytes),
-            keep_deletions: old.keep_deletions.filter(|_| !unset_deletions),
+        let change = TableLimitsChange {
+            set: given.over(TableLimits::default()),
+            default_ttl: given.default_ttl,
+            unset: unset.iter().map(|limit| (*limit).into()).collect(),
         };
-        log = client.set_table_limits(name, &given.over(kept), Some(log.incarnation)).await?;
-    }
-    // This comes last, so that a command with an invalid limit deletes no row.
-    if unset_ttl || given.default_ttl.is_some() {
-        log = client.set_default_ttl(name, given.default_ttl, Some(log.incarnation)).await?;
+        log = client.change_table_limits(name, &change, Some(log.incarnation)).await?;
     }
     if matches!(expiry, Some(Switch::On)) {
         log = client.set_expiry(name, true, Some(log.incarnation)).await?;

@@ -67,7 +67,7 @@ fn a_switch_is_refused_until_an_application_may_write_at_the_mirror() {
     append(&eu, "orders", "1\n");
     run(&eu, "access add shop --allow read,append:orders");
     let old = Token::issue(&eu, "shop");
-    let _runner = us.mirror("dr", &eu, "orders");
+    let mut runner = us.mirror("dr", &eu, "orders");
     let switch = ["mirror", "switch", "dr", "--from", &eu.profile];
     assert!(us.fails(&switch, 1).contains("no application may append"));
     append(&eu, "orders", "2\n");
@@ -76,6 +76,7 @@ fn a_switch_is_refused_until_an_application_may_write_at_the_mirror() {
     paste_fix(&eu, finding(&answer(&us, &drill, 4), "principals", "shop may"));
     answer(&us, &drill, 0);
 
+    runner.stop();
     let new = Token::issue(&eu, "shop");
     eu.ok(&["access", "revoke", "shop", "--token", &old.id]);
     run(&eu, "access add runner --allow replicate:orders\naccess token runner --valid 1d");
@@ -140,6 +141,24 @@ fn a_restore_adds_the_archives_latest_principals_only_on_request() {
     );
     run(&new, &format!("access revoke shop\n{restore} --principals --prefix again/"));
     assert!(!kept.works_at(&new));
+}
+
+#[test]
+fn a_restore_keeps_the_revocations_that_only_a_survivor_has() {
+    let [mut old, new] = ['a', 'b'].map(secured);
+    append(&old, "orders", "1\n");
+    run(&old, "access add shop --allow read:*");
+    let [kept, leaked] = ["shop"; 2].map(|name| Token::issue(&old, name));
+    let archive = old.path("archive").display().to_string();
+    run(&old, &format!("archive run --once --tokens --to {archive}"));
+    run(&old, &format!("access revoke shop --token {}", leaked.id));
+    old.cluster.kill_node(1);
+    let (_process, survivor) = crate::restore::survivors::salvage(&old, 1);
+
+    // The survivor is its cluster's majority.
+    let sources = format!("--archive {archive} --survivors {survivor} --force");
+    run(&new, &format!("restore {sources} --yes --logs orders --principals"));
+    assert!(kept.works_at(&new) && !leaked.works_at(&new));
 }
 
 #[test]

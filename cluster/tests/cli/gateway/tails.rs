@@ -61,6 +61,23 @@ fn a_tail_resumes_without_loss_or_repetition() {
 }
 
 #[test]
+fn without_a_majority_tails_are_refused_as_reads_are() {
+    let mut cluster = Cluster::start();
+    let gateway = Gateway::start(&cluster, &["--timeout", "1s"]);
+    cluster.ok(&["topic", "create", "l", "--partitions", "1"]);
+    gateway.post("l", "text/plain", "old").with(200);
+    let survivor = cluster.leader();
+    (1..=3).filter(|node| *node != survivor).for_each(|node| cluster.kill_node(node));
+    let tail = ["tail", "l", "--last", "1", "--limit", "1", "--timeout", "1s"];
+    assert!(!cluster.quorate(&tail).status.success());
+    for path in ["/v1/logs/l/tail?last=1", "/v1/topics/l/tail?from=oldest"] {
+        assert!(gateway.tail(path, None).status >= 500, "{path}");
+    }
+    assert_eq!(cluster.ok(&[&tail[..], &["--consistency", "eventual"]].concat()), "old\n");
+    assert_eq!(gateway.tail("/v1/logs/l/tail?last=1&max_staleness=any", None).record().0, "old");
+}
+
+#[test]
 fn without_nodes() {
     let mut cluster = Cluster::of(1);
     let gateway = Gateway::start(&cluster, &["--timeout", "1s"]);
@@ -138,21 +155,17 @@ fn reads_and_tails_start_at_a_time_and_can_skip_trimmed_records() {
             "a"
         );
     }
-    for (query, note) in [
-        ("since=yesterday+UTC", Some("since: it is read as")),
-        ("since=1795249800", Some("since: 1795249800 has no unit")),
-        ("wait=5", Some("wait: 5 has no unit")),
-        ("since=2020-01-01+09:00+UTC&wait=1.5+min&max_staleness=0", None),
-    ] {
-        let answer = gateway.get(&format!("/v1/logs/l/records?{query}"));
-        let start = answer.header("x-quorate-note").map(|got| &got[..note.map_or(0, str::len)]);
-        assert_eq!(start, note, "{query}");
-        assert_eq!(answer.with(200)[0]["value"], "a");
+    for query in ["since=yesterday+UTC", "since=2020-01-01+09:00+UTC&wait=1.5+min&max_staleness=0"]
+    {
+        assert_eq!(gateway.get(&format!("/v1/logs/l/records?{query}")).with(200)[0]["value"], "a");
     }
     for wrong in [
         "since=2020-01-01",
         "since=2020-01-01+09:00",
         "since=09:33:52",
+        "since=1795249800",
+        "since=tomorrow+12:00+UTC",
+        "wait=5",
         "since=1h&from=0",
         "on_trimmed=maybe",
     ] {

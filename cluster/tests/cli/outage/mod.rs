@@ -66,12 +66,22 @@ fn wait_for_expiry_next_to(cluster: &Cluster, log: &str) {
     cluster.ok(&["log", "delete", &brief, "--yes"]);
 }
 
-/// The rows and the records of [`fill`] that are left once everything due has expired.
+/// The rows and the records of [`fill`] that are still stored once everything due was deleted.
 fn survivors(cluster: &Cluster) -> [usize; 2] {
-    [("scan", "shop/sessions"), ("read", "shop/orders")].map(|(command, log)| {
-        wait_for_expiry_next_to(cluster, log);
-        cluster.ok(&[command, log]).lines().count()
-    })
+    wait_for_expiry_next_to(cluster, "shop/sessions");
+    let rows = &cluster.json(&["log", "describe", "shop/sessions"])["table"]["keys"];
+    wait_for_expiry_next_to(cluster, "shop/orders");
+    let records = cluster.ok(&["read", "shop/orders"]).lines().count();
+    [rows.as_u64().expect("a number") as usize, records]
+}
+
+/// The rows of [`fill`] that a scan shows. Gets must agree with it.
+fn sessions(cluster: &Cluster, level: &str) -> usize {
+    let read = |words: &[&str]| cluster.quorate(&[words, &["--consistency", level]].concat());
+    let found = ["default", "own"].map(|key| read(&["get", "shop/sessions", key]).status.code());
+    let shown = cluster.ok(&["scan", "shop/sessions", "--consistency", level]).lines().count();
+    assert_eq!(found, [Some(if shown == 0 { 6 } else { 0 }); 2]);
+    shown
 }
 
 fn wait_for_alarm(cluster: &Cluster, words: &str) {
@@ -92,9 +102,11 @@ fn after_an_outage_dates_are_right_at_once_and_nothing_has_aged() {
     let preview =
         cluster.json(&["log", "retention", "shop/orders", "--max-age", "1d", "--dry-run"]);
     assert_eq!(preview["first_kept_offset"], 0, "{preview}");
+    assert_eq!(sessions(&cluster, "linearizable"), 0);
     assert_eq!(days_ahead_of_a_new_record(&cluster), 3);
     assert_eq!(cluster.ok(&["read", "orders", "--from", "1h"]), "a\n");
     assert_eq!(survivors(&cluster), [2, 2]);
+    cluster.ok(&["put", "shop/sessions", "own", "y", "--if-absent"]);
 }
 
 #[test]
@@ -109,12 +121,28 @@ fn the_setting_decides_how_much_of_an_outage_counts_as_age() {
 }
 
 #[test]
+fn an_idle_log_removes_its_expired_producers() {
+    let Some(clock) = clock() else { return };
+    let mut cluster = Cluster::of(1);
+    let append =
+        ["append", "orders", "--create", "--producer-id", "0123456789abcdef0123456789abcdef"];
+    assert!(cluster.quorate_with(&append, b"a\n").status.success());
+    let producers =
+        |cluster: &Cluster| cluster.json(&["log", "describe", "orders"])["producers"].clone();
+    assert_eq!(producers(&cluster), 1);
+    clock.set(3);
+    let limit = ("QUORATE_STATE_MAX_CLOCK_JUMP_S", "30d".to_owned());
+    cluster.restart_in([clock.variables(), vec![limit]].concat());
+    cluster.wait("the sweep", |cluster| producers(cluster) == 0);
+}
+
+#[test]
 fn after_an_outage_a_topic_can_get_a_longer_retention_before_it_is_trimmed() {
     let Some(clock) = clock() else { return };
     let mut cluster = Cluster::of(1);
     cluster.paste_ok(
         "quorate topic create sales --partitions 2 --set retention.ms=300000
-         quorate log create plain --max-age 5m
+         quorate log create plain --max-age 5min
          echo a | quorate append sales/1
          echo a | quorate append plain",
     );
@@ -143,6 +171,12 @@ fn a_running_node_follows_its_corrected_clock_but_a_year_has_to_be_accepted() {
     wait_for_alarm(&cluster, "clock accept");
     assert!(cluster.fails(&["clock", "accept"], 1).contains("--yes"));
     assert_eq!(days_ahead_of_a_new_record(&cluster), 3);
+    for key in ["default", "own"] {
+        cluster.ok(&["put", "shop/sessions", key, "renewed"]);
+    }
+    for level in ["eventual", "linearizable"] {
+        assert_eq!(sessions(&cluster, level), 2, "a jump that waits hides no row");
+    }
     assert_eq!(cluster.json(&["clock", "accept", "--yes"])["accepted_groups"][0], 0);
     assert_eq!(days_ahead_of_a_new_record(&cluster), 365);
     assert_eq!(survivors(&cluster), [2, 2]);
@@ -159,6 +193,8 @@ fn a_leader_whose_clock_is_ahead_moves_no_date_and_ends_no_credential() {
     let certificate = path("certs/client-shop.pem");
     let key = path("certs/client-shop.key");
     cluster.ok(&["access", "token", "shop", "--valid", "4h", "--save", &token]);
+    cluster.ok(&["log", "create", "shop/sessions", "--table"]);
+    cluster.ok(&["put", "shop/sessions", "own", "x", "--ttl", "12h"]);
     cluster.ok(&["cert", "client", "shop", "--days", "1", "--dir", &path("certs")]);
     clock.set(3);
     cluster.restart_node_in(1, clock.variables());
@@ -168,6 +204,10 @@ fn a_leader_whose_clock_is_ahead_moves_no_date_and_ends_no_credential() {
     });
 
     assert_eq!(days_ahead_of_a_new_record(&cluster), 0);
+    for level in ["eventual", "linearizable"] {
+        let get = ["get", "shop/sessions", "own", "--consistency", level];
+        assert_eq!(cluster.ok(&[&get[..], &["--node", &cluster.address(1)]].concat()), "x\n");
+    }
     let read = ["read", "orders", "--node", &cluster.address(1)];
     for credentials in [
         vec![("QUORATE_TOKEN_FILE", token)],

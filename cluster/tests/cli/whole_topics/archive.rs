@@ -112,12 +112,12 @@ fn a_topic_that_was_deleted_over_several_rounds_is_found_whole() {
     let refusal = site.fails(&words(&restore(&site, "--logs t")), 1);
     has(
         &refusal,
-        "hint: topic t lacks partitions 1, 2: to restore what it lacks, use --logs t --at",
+        "hint: topic t lacks partitions 1, 2: to restore what it lacks, use --logs t --round",
     );
     delete(&site, "t");
     archive(&site, "*");
     let refusal = site.fails(&words(&restore(&site, "--logs t")), 1);
-    site.ok(&words(&restore(&site, command_in(&refusal, "--logs t --at", "\n"))));
+    site.ok(&words(&restore(&site, command_in(&refusal, "--logs t --round", "\n"))));
     assert!(is_whole(&site, "t", 3));
 }
 
@@ -145,7 +145,6 @@ fn a_restored_partition_is_shown_without_retention_until_the_printed_command_has
     has(&site.ok(&describe), "retention is off in t/1");
     assert_eq!(site.json(&describe)["logs_with_other_limits"], json!(["t/1"]));
     let pasted = site.paste(&listed_commands(&restored));
-    assert!(!String::from_utf8_lossy(&pasted.stderr).contains("no unit"), "{pasted:?}");
     assert!(!site.ok(&describe).contains("note"), "{pasted:?}");
 }
 

@@ -17,6 +17,7 @@
 //! - `partitions`: the logs that a rule about a topic covers; `exclusive`: the names that `own` reserves.
 //! - `quota`: how much a principal appends.
 //! - `copy`: copies changes from group 0 to the other groups.
+//! - `carried`: the revocations that links carry between sites.
 //! - `ports`: which ports are open to everyone.
 //! - `grant`: a new administrator, if all are lost.
 //! - `salvage`: who may read a salvaged node.
@@ -24,6 +25,7 @@
 //! - `service`: the RPCs that show principals; `change`: the one that changes them.
 mod audit;
 mod caller;
+mod carried;
 mod certificates;
 mod change;
 mod copy;
@@ -76,6 +78,7 @@ pub use self::{
     ports::{Port, report as report_open_ports},
 };
 use self::{
+    carried::Carried,
     identity::Identity,
     logins::Logins,
     partitions::Partitions,
@@ -99,7 +102,7 @@ pub struct AccessSettings {
     pub administrators: Vec<PrincipalName>,
     /// Calls that need a permission are refused when the table may be older than this.
     pub max_rules_age: Duration,
-    /// Whether the ports accept connections without TLS.
+    /// Whether the ports accept connections without TLS. Only then may a caller be anonymous.
     pub plaintext: bool,
     /// The identity providers whose JWTs are accepted.
     pub issuers: Vec<IssuerSettings>,
@@ -116,6 +119,7 @@ pub struct Access {
     partitions: Partitions,
     spent: Spent,
     uses: Uses,
+    carried: Carried,
     logins: Logins,
     /// What `--grant-admin` has asked for. Its token can read here while the change waits for a majority.
     granted: OnceLock<grant::Request>,
@@ -137,6 +141,7 @@ impl Access {
             partitions: Partitions::default(),
             spent: Spent::default(),
             uses: Uses::default(),
+            carried: Carried::default(),
             granted: OnceLock::new(),
             salvage: OnceLock::new(),
         }
@@ -194,7 +199,7 @@ impl Access {
         Ok(self.table(context)?.enforced)
     }
 
-    /// Whether everybody may do everything.
+    /// Whether every caller that is admitted may do everything.
     fn is_open(&self, table: &Table) -> bool {
         !table.enforced && self.settings.administrators.is_empty()
     }
@@ -257,6 +262,9 @@ impl Access {
         self.check_certificate(&table, credentials)?;
         if self.is_open(&table) {
             self.check_still_open(context, &table)?;
+            if !self.settings.plaintext && !credentials.is_certified_or_node(&table) {
+                self.identity(&table, credentials)?;
+            }
             // Only a node can tell whom a JWT stands for, so `WhoAmI` has to show that here too.
             let is_wanted = request.is_audited() || credentials.jwt(&table).is_some();
             let shown = is_wanted.then(|| self.identity(&table, credentials)).and_then(Result::ok);

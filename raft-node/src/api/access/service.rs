@@ -3,14 +3,11 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use quorate_proto::{admin::v1 as wire, v1::ErrorKind};
-use quorate_state_machine::{
-    access::{Action, Grant, Logs, Principal, PrincipalName, Rule, Token},
-    level::FormatLevel,
-};
+use quorate_state_machine::access::{Action, Grant, Logs, Principal, PrincipalName, Rule, Token};
 
 use super::{
     super::{admin::Admin, context::Deadline, errors::ApiError},
-    Caller, Table, exclusive, labels, revocation,
+    Caller, Table, labels, revocation,
 };
 use crate::{
     api::{context::Context, relay::Errand},
@@ -35,9 +32,6 @@ pub(super) fn rule(rule: &wire::Rule) -> Result<Rule, ApiError> {
                 "{action} concerns the whole cluster, so it needs a rule about all logs (\"*\")"
             )));
         }
-        if action == Action::Own {
-            exclusive::check_rule(&logs)?;
-        }
         actions.push(action);
     }
     if actions.is_empty() {
@@ -46,12 +40,12 @@ pub(super) fn rule(rule: &wire::Rule) -> Result<Rule, ApiError> {
     Ok(Rule { actions: actions.into_iter().collect(), logs })
 }
 
-fn wire_rule(rule: &Rule) -> wire::Rule {
+pub(super) fn wire_rule(rule: &Rule) -> wire::Rule {
     let actions = rule.actions.iter().map(|action| action.name().to_owned()).collect();
     wire::Rule { actions, logs: rule.logs.to_string() }
 }
 
-fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principal {
+pub(super) fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principal {
     let token = |token: &Token| wire::Token {
         sha256: token.hash.to_vec().into(),
         expires_ms: token.expires.0,
@@ -72,8 +66,9 @@ fn wire_principal(name: &PrincipalName, principal: &Principal) -> wire::Principa
 }
 
 fn wire_issuer(settings: &IssuerSettings) -> wire::Issuer {
-    let IssuerSettings { name, url, audience, claims, .. } = settings.clone();
-    wire::Issuer { name, url, audience, claims }
+    let IssuerSettings { name, audience, audience_claim, claims, .. } = settings.clone();
+    let audience_claim = audience_claim.unwrap_or_default();
+    wire::Issuer { name, url: settings.login_url(), audience, claims, audience_claim }
 }
 
 fn caller_quotas(table: &Table, name: &PrincipalName) -> wire::CallerQuotas {
@@ -192,6 +187,7 @@ impl Admin {
         caller: &Caller,
         deadline: Deadline,
     ) -> Result<wire::WhoAmIResponse, ApiError> {
+        let level = self.context.served_level().await;
         let access = &self.context.access;
         let mut table = access.table(&self.context)?;
         let unknown = |name: &PrincipalName| {
@@ -222,8 +218,6 @@ impl Admin {
         let voters = groups.map(|group| group.voter_count()).filter(|count| *count > 0).min();
         let jwt = caller.jwt.as_ref();
         let links = crate::api::sites::roles(&self.context, principal)?;
-        // No call is served below the floor.
-        let level = self.context.replicas.first().group().state().level();
         Ok(wire::WhoAmIResponse {
             expires_in_ms: jwt.map(|jwt| jwt.expires_in_ms(access.wall_ms())),
             login: jwt.map(|jwt| jwt.login().clone()),
@@ -237,7 +231,7 @@ impl Admin {
             name: name.map(ToString::to_string).unwrap_or_default(),
             administrator,
             cluster_id: self.context.cluster.to_vec().into(),
-            format_level: level.max(FormatLevel::FLOOR).0,
+            format_level: level.0,
         })
     }
 

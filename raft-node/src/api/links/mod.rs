@@ -3,10 +3,12 @@
 //! - `change`: creates a link, and changes its role and its limits.
 //! - `list`: the links and their forks; `status`: what is shown of one link.
 //! - `prove`: a runner's reports, and the proofs of a copy's age.
+//! - `revocations`: what a runner carries besides logs.
 
 mod change;
 mod list;
 mod prove;
+pub(super) mod revocations;
 mod status;
 
 use quorate_proto::{copy::v1 as wire, v1::ErrorKind};
@@ -132,6 +134,7 @@ mod tests {
         assert_eq!(cursor::KAFKA_PREFIX, reserved::KAFKA_CURSOR_PREFIX);
         assert_eq!(cursor::LOCK_PREFIX, reserved::LOCK_PREFIX);
         assert_eq!(cursor::PROGRESS_PREFIX, reserved::PROGRESS_CURSOR_PREFIX);
+        assert_eq!(cursor::LAGGING_STATE, reserved::LAGGING_STATE);
         assert_eq!(cursor::TRANSACTION_PREFIX, reserved::TRANSACTION_CURSOR_PREFIX);
         assert_eq!(mirror::SITE_LOCAL_PREFIX, reserved::KAFKA_LOG_PREFIX);
     }

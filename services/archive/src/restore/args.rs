@@ -40,15 +40,15 @@ pub struct RestoreArgs {
     #[arg(long, value_name = "NUMBER", group = "replicas")]
     #[arg(conflicts_with_all = ["logs", "prefix", "principals"])]
     pub(super) group: Option<u32>,
-    /// Restore the last round that was completed by this time: '1m ago', 2026-11-21T08:30:00Z
-    /// [default: the newest round]
+    /// Restore the records up to this time, and the cursors of the last round that was completed by
+    /// then: '1m ago', 2026-11-21T08:30:00Z [default: the newest round]
     #[arg(long, value_name = "TIME", value_parser = parse_at, allow_hyphen_values = true)]
     #[arg(conflicts_with = "survivors", requires = "from")]
     pub(super) at: Option<At>,
     /// Restore this round, as in the plan and in `quorate archive status`: CHAIN:ROUND, or only the
     /// round for the newest chain
     #[arg(long, value_name = "NUMBER", value_parser = parse_round)]
-    #[arg(conflicts_with_all = ["at", "exact", "survivors"], requires = "from")]
+    #[arg(conflicts_with_all = ["at", "survivors"], requires = "from")]
     pub(super) round: Option<RoundNumber>,
     /// Restore only these logs: the name of a log or a topic, or a prefix that ends with '/', ':' or
     /// '.' and a '*'; can be repeated
@@ -57,30 +57,31 @@ pub struct RestoreArgs {
     /// Put this before each log's name, to restore next to the originals
     #[arg(long, value_name = "TEXT", value_parser = parse_prefix)]
     prefix: Option<String>,
-    /// Add the next round's records with timestamps up to --at; cursors stay as in the round before
-    #[arg(long, requires = "at", conflicts_with = "survivors")]
+    /// Has no effect
+    #[arg(long, hide = true)]
     pub(super) exact: bool,
     /// Include the archived records that the logs had already trimmed, back to the latest gap
     #[arg(long, requires = "from")]
     pub(super) all_history: bool,
-    /// Restore all that is intact in a damaged archive. The plan names the lost records; each becomes
-    /// an empty record with the header quorate-lost
+    /// Restore all that is intact in a damaged or incomplete archive. The plan names the lost records;
+    /// each becomes an empty record with the header quorate-lost
     #[arg(long, requires = "from")]
     pub(super) skip_damaged: bool,
     /// Begin to write without first reading the records to check them, as restores above 256 MiB do
     #[arg(long, requires = "from", conflicts_with = "skip_damaged")]
     pub(super) no_precheck: bool,
-    /// Turn retention and the expiry of rows on at once; they may delete restored data within seconds
+    /// Turn retention and the deletion of expired rows on at once; they may delete restored data
+    /// within seconds
     #[arg(long)]
     pub(super) resume_retention: bool,
-    /// Add the principals and tokens of the archive's newest round, except administrators, runners,
-    /// and whatever this cluster has revoked or changed
-    #[arg(long, requires = "from")]
+    /// Add the principals and tokens of the archive's newest round, or of a survivor that is ahead of
+    /// it, except administrators, runners, and whatever this cluster has revoked or changed
+    #[arg(long)]
     pub(super) principals: bool,
     /// Write nothing to the archive; its --keep may then delete the chain that is being restored
     #[arg(long, requires = "from")]
     pub(super) no_pin: bool,
-    /// Use the survivors although they are a majority, or although a group is lost on all of them.
+    /// Use the survivors although they are a majority, have diverged, or all lack a group or rows.
     /// With --group: use the archive although a replica has survived, or begin without logs if
     /// there is neither
     #[arg(long, requires = "replicas")]
@@ -194,8 +195,6 @@ mod tests {
         for (line, why) in [
             ("--yes", "--archive"),
             ("--from a --survivors b --at 1m", "cannot be used with"),
-            ("--from a --survivors b --exact", "cannot be used with"),
-            ("--from a --exact", "--at"),
             ("--survivors b --all-history", "--archive"),
             ("--from a --round 3 --at 1m", "cannot be used with"),
             ("--from a --round 1:0", "count from 1"),

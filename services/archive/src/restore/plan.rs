@@ -252,49 +252,24 @@ impl Plan {
         } else {
             explain(&incomplete, args, archived.as_ref()).await
         });
-        let mut principals = Vec::new();
         if let Some(archived) = &archived {
             logs.iter_mut().for_each(|log| archived.settle_parts(log));
-            // Logs that return to their own, living cluster find its current principals there.
-            let replaces_all =
-                args.selects("*") && args.prefix().is_empty() && args.group.is_none();
-            if replaces_all || !archived.archive.manifest().is_of(&target.cluster_id) {
-                principals = archived.point().principals().to_vec();
-                let point = archived.point();
-                let was_secured = point.log(quorate_proto::route::AUDIT_LOG).is_some();
-                if point.header().lacks_principals || (principals.is_empty() && was_secured) {
-                    notes.push(quorate_kit::target::qualify(
-                        "the archive lacks the principals of this round, as it does if the archiver \
-                         may not read their rules; add them with quorate access add",
-                    ));
-                }
+        }
+        let salvaged = survivors.of_principals().map(|survivor| &survivor.principals);
+        let mut principals = match (salvaged, &archived) {
+            (Some(Some(principals)), _) => principals.clone(),
+            (None, Some(archived)) => archived_principals(archived, args, target, &mut notes),
+            (Some(None), _) | (None, None) => {
+                let note = "no source has the latest principals; add them with quorate access add, and \
+                            revoke their revoked certificates again";
+                notes.push(quorate_kit::target::qualify(note));
+                Vec::new()
             }
-            if !args.selects("*") {
-                principals =
-                    principals.into_iter().filter_map(|it| needed_for(it, &logs)).collect();
-            }
-            if !principals.is_empty() && !args.survivors.is_empty() {
-                notes.push(
-                    "the principals are those of the archive: survivors don't supply later grants and \
-                     revocations, so check the rules before you add them"
-                        .into(),
-                );
-            }
-        } else {
-            let note = "survivors don't supply principals; add them with quorate access add, and \
-                        revoke their revoked certificates again";
-            notes.push(quorate_kit::target::qualify(note));
+        };
+        if !args.selects("*") {
+            principals = principals.into_iter().filter_map(|it| needed_for(it, &logs)).collect();
         }
         logs.iter_mut().for_each(|log| log.lacks_rows &= log.needs_rows());
-        let lacking = logs.iter().filter(|log| log.lacks_rows);
-        let lacking: Vec<&String> = lacking.map(|log| &log.name).collect();
-        if !lacking.is_empty() {
-            notes.push(format!(
-                "rows whose records were trimmed may be missing in {}: the source doesn't have them \
-                 for this point. Another --at may have all, without --exact",
-                names::some_of(&lacking)
-            ));
-        }
         let overdue_scheduled = schedules::overdue(&logs, archived.as_ref(), &mut notes).await;
         let (resumed, resume_retention) = (earlier.is_some(), args.resume_retention);
         Ok(Self {
@@ -320,6 +295,29 @@ impl Plan {
     pub fn bytes(&self) -> u64 {
         self.logs.iter().map(|log| log.bytes).sum()
     }
+}
+
+/// The principals of the restored round. Logs that return to their own, living cluster find its
+/// current principals there.
+fn archived_principals(
+    archived: &Archived,
+    args: &RestoreArgs,
+    target: &Target,
+    notes: &mut Vec<String>,
+) -> Vec<Principal> {
+    let replaces_all = args.selects("*") && args.prefix().is_empty() && args.group.is_none();
+    if !replaces_all && archived.archive.manifest().is_of(&target.cluster_id) {
+        return Vec::new();
+    }
+    let point = archived.point();
+    let was_secured = point.log(quorate_proto::route::AUDIT_LOG).is_some();
+    if point.header().lacks_principals || (point.principals().is_empty() && was_secured) {
+        notes.push(quorate_kit::target::qualify(
+            "the archive lacks the principals of this round, as it does if the archiver may not read \
+             their rules; add them with quorate access add",
+        ));
+    }
+    point.principals().to_vec()
 }
 
 /// What a restore of only these logs carries of a principal. Its certificates stay revoked in any case, because the

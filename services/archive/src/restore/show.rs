@@ -77,7 +77,9 @@ pub(super) fn plan(plan: &Plan, color: bool) -> String {
         let tables = counted(expiring, "table");
         let expiry = match plan.resume_retention {
             true => format!("resumes for {tables}, and may delete restored rows at once"),
-            false => format!("stays off for {tables}; --resume-retention turns it on"),
+            false => format!(
+                "expired rows of {tables} read as absent, and stay stored; --resume-retention deletes them"
+            ),
         };
         facts.push(("expiry", expiry));
     }
@@ -116,7 +118,9 @@ fn point(archived: &Archived) -> String {
     let (time, age) = (units::timestamp(until_ms), since(until_ms, units::now_ms()));
     let mut text = format!("everything acknowledged before {time}, {age} ago");
     match (archived.exact_ms, archived.at_ms) {
-        (Some(ms), _) => text += &format!(", and records up to {}", units::timestamp(ms)),
+        (Some(ms), _) => {
+            text += &format!(", and records but no cursors up to {}", units::timestamp(ms));
+        }
         (None, Some(ms)) if ms > until_ms => {
             text += &format!(" and {} before --at", since(until_ms, ms));
         }
@@ -292,7 +296,7 @@ impl Done {
         }
         if self.overdue_rows > 0 {
             text += &format!(
-                "Rows that are past their time to live, and can be deleted once expiry is on: {}.\n",
+                "Rows that have expired, and are deleted once expiry is on: {}.\n",
                 units::grouped(self.overdue_rows)
             );
         }

@@ -8,6 +8,7 @@
 //! | `group`, `rebalance` | one group: its classic members, and the way to its next generation. Pure |
 //! | `consumers` | its members of KIP-848, and their partitions. Pure |
 //! | `access` | the permissions to use and to see a group. Pure |
+//! | `owners` | keeping a group's owner and that of its cursors the same |
 //! | `registry` | the groups of one log: their memory, and which ones must be stored. Pure |
 //! | `charges` | which tenant pays for which part of that memory. Pure |
 //! | `refusals` | the reasons for which a group refuses a principal, or doesn't grow |
@@ -51,6 +52,7 @@ mod listing;
 mod membership;
 mod names;
 mod observers;
+mod owners;
 mod partitions;
 mod pending;
 mod rebalance;
@@ -93,8 +95,8 @@ impl From<ResponseError> for Refusal {
                 "this gateway doesn't coordinate the group at the moment"
             }
             ResponseError::GroupAuthorizationFailed => {
-                "the group is reserved, or in use for topics that this principal may not read; use \
-                 another group.id, or allow the principal to read kafka:GROUP"
+                "the group belongs to another principal, or has topics that this one may not read; \
+                 use another group.id, or allow the principal to read kafka:GROUP"
             }
             ResponseError::PolicyViolation => {
                 "the group's offsets are copied from the site that writes, so it can't commit \
