@@ -90,8 +90,8 @@ append_with_failure() {
   local lines=$1 rate=$2 batch=$3
   title "1. Quorum commits: appending $lines lines, with kill -9 half way"
   quorate log create "$LOG_NAME" >/dev/null
-  quorate append "$LOG_NAME" "$FILE" --rate "$rate" --batch-records "$batch" --output json \
-    >"$RUN_DIR/append.json" 2>"$RUN_DIR/append.log" &
+  quorate append "$LOG_NAME" "$FILE" --encoding raw --rate "$rate" --batch-records "$batch" \
+    --output json >"$RUN_DIR/append.json" 2>"$RUN_DIR/append.log" &
   append_pid=$!
   wait_for 60 appended_at_least $((lines / 2)) || die "no records were appended within 60 s"
   kill -0 "$append_pid" 2>/dev/null || append_failed "it ended too early"

@@ -163,7 +163,7 @@ fn redrive_names_the_other_cursors_that_get_a_record() {
     assert!(text(&sent.stderr).contains("processed them before: billing\n"), "{sent:?}");
 
     let token = cluster.path("token").display().to_string();
-    cluster.ok(&words("access add sender --allow read:dead --allow append:orders"));
+    cluster.ok(&words("access add sender --allow read,own:dead --allow append:orders"));
     cluster.ok(&["access", "token", "sender", "--save", &token]);
     assert_eq!(others(&format!("--token-file {token}")), json!({"orders": null}));
     assert_eq!(cluster.next_offset("orders"), 2);

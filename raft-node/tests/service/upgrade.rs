@@ -96,13 +96,16 @@ async fn a_new_cluster_serves_at_the_floor_despite_a_hold() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_has_the_highest_level_although_a_founder_is_down() {
-    let cluster = Cluster::begin(3, &[0, 1]);
+async fn a_new_cluster_reports_no_level_but_the_highest() {
+    let mut cluster = Cluster::begin(3, &[0, 1]);
     cluster.wait_for(0, "answers", |_| true).await;
     assert_eq!(reported_level(&cluster, 0).await, HIGHEST);
-    for n in 0..2 {
+    cluster.run(2);
+    for n in 0..3 {
         cluster.wait_for(n, "has its level", |group| group.level == HIGHEST).await;
     }
+    let at_floor = format!("the format level was raised group=0 level={FLOOR}");
+    assert!((0..3).all(|n| !cluster.log(n).contains(&at_floor)), "an SDK would refuse that level");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -92,7 +92,7 @@ fn the_log_has_the_events_of_the_sdk_in_the_format_and_at_the_level_asked_for() 
     for gateway in [&json, &quiet, &plain] {
         gateway.wait(&cluster, "its address", || gateway.log().contains("listening on"));
     }
-    let note = "callers without a token are anonymous";
+    let note = "callers without a token are anonymous, so a secured cluster refuses them";
     plain.wait(&cluster, "the note", || plain.log().lines().any(|line| line == note));
     assert_eq!(quiet.log(), format!("listening on http://{}\n", quiet.clients));
 

@@ -72,7 +72,7 @@ fn a_failed_produce_is_resumed_without_duplicates() {
     cluster.ok(&words("topic create t --partitions 4"));
     cluster.ok(&words("log delete t/2 --yes"));
     // The first batch goes to partition 3 alone. The second fails, and a third follows.
-    let mixed: String = (0..10_000).map(|n| format!("k{n}:v\nno key\n")).collect();
+    let mixed: String = (0..10_000).map(|n| format!("k{n}:v\nother{n}:v\n")).collect();
     let input = format!("{}{mixed}", "abc:v\n".repeat(17_000));
     fs::write(cluster.path("input"), &input).unwrap();
     let line = format!("topic produce t {} --key-separator :", cluster.path("input").display());

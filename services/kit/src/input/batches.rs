@@ -18,6 +18,7 @@ use super::{
     encoding::without_carriage_return,
     record::Form,
     split::{SplitError, Splitter},
+    values::SyntaxError,
 };
 
 /// Added to the size of each record, so that very short records fill a batch too.
@@ -60,6 +61,14 @@ pub enum InputError {
     /// The input can't be read or divided into records.
     #[error(transparent)]
     Split(#[from] SplitError),
+    /// It doesn't even begin like JSON.
+    #[error("{error}")]
+    NotJson {
+        /// What the parser has found.
+        error: SyntaxError,
+        /// Whether a field was named as the key.
+        has_key_field: bool,
+    },
     /// A line may mean something else than its record.
     #[error("line {line}: {why}")]
     Ambiguous {
@@ -108,11 +117,13 @@ impl InputError {
             Self::Split(SplitError::Encoding(error)) => {
                 Some(error.get_ref()?.downcast_ref::<Ambiguous>()?.advice())
             }
-            Self::Split(SplitError::Json(error)) if error.is_other_format => Some(
-                "for CSV, use --format csv; for text, use --format lines, with --key-separator if it \
-                 has keys"
-                    .to_owned(),
-            ),
+            Self::NotJson { has_key_field, .. } => {
+                let for_text = match has_key_field {
+                    true => "replace --key-field with --key-separator",
+                    false => "use --format lines, with --key-separator if it has keys",
+                };
+                Some(format!("for CSV, use --format csv; for text, {for_text}"))
+            }
             _ => None,
         }
     }
@@ -269,6 +280,13 @@ impl<'a> Batches<'a> {
             headers.map(|(name, value)| name.len() + value.len() + RECORD_OVERHEAD_BYTES).sum();
         let mut counted = 0;
         let mut late = self.late;
+        let has_key_field = matches!(self.form, Form::Document(Some(_)));
+        let explain = |error| match error {
+            SplitError::Json(error) if error.is_other_format => {
+                InputError::NotJson { error, has_key_field }
+            }
+            other => other.into(),
+        };
         loop {
             let records = self.builder.record_count();
             if self.rule.eager && records > 0 && !self.splitter.has_buffered() {
@@ -279,7 +297,7 @@ impl<'a> Batches<'a> {
             if records >= self.rule.max_records && !late {
                 return Ok(());
             }
-            let Some(piece) = self.splitter.peek()? else { return Ok(()) };
+            let Some(piece) = self.splitter.peek().map_err(explain)? else { return Ok(()) };
             counted += piece.len() + header_bytes + RECORD_OVERHEAD_BYTES;
             let full =
                 records >= self.rule.max_records || (records > 0 && counted > self.rule.max_bytes);

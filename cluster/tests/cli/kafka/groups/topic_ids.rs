@@ -141,10 +141,9 @@ fn a_monitor_fetches_offsets_by_id_but_cannot_commit_them() {
     let stranger = &mut connect("stranger", "read:x");
     let id = id_of(billing, TOPIC);
 
-    assert_eq!(commit(&cluster, stranger, &[id], 6), [(id, Err(TopicAuthorizationFailed))]);
     assert_eq!(fetch(&cluster, stranger, Some(&[id])), [(id, Err(TopicAuthorizationFailed))]);
     assert_eq!(commit(&cluster, billing, &[id], 5), [(id, Ok(()))]);
-    assert_eq!(commit(&cluster, stranger, &[id], 6), [(id, Err(GroupAuthorizationFailed))]);
+    assert_eq!(commit(&cluster, stranger, &[id], 6), [(id, Err(TopicAuthorizationFailed))]);
     assert_eq!(commit(&cluster, monitor, &[id], 6), [(id, Err(GroupAuthorizationFailed))]);
     assert_eq!(fetch(&cluster, monitor, Some(&[id])), [(id, Ok(5))]);
 }
