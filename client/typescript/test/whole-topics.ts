@@ -154,10 +154,11 @@ export function wholeTopics(real: RealGateway): void {
       (await collect(quorate.listCursors({ topic, cursor: "c" }))).reduce((sum, cursor) => sum + cursor.behindRecords, 0);
     const rewound = await quorate.rewindTopic(topic, "c", "end");
     assert.deepEqual([rewound.map(({ partition }) => partition), await behind()], [[0, 1, 2, 3], 0]);
-    for (const [to, records] of [["oldest", KEYS.length], [new Date(Date.now() + 3_600_000), 0], [new Date(1), KEYS.length]] as const) {
+    for (const [to, records] of [["oldest", KEYS.length], [new Date(Date.now() + 30_000), 0], [new Date(1), KEYS.length]] as const) {
       await quorate.rewindTopic(topic, "c", to);
       assert.equal(await behind(), records);
     }
+    await rejects(quorate.rewindTopic(topic, "c", new Date(Date.now() + 3_600_000)), "INVALID");
     await rejects(quorate.rewindTopic(topic, "c", 3 as never), "INVALID");
     const listed = await collect(quorate.listCursors({ logPrefix: `${topic}/` }));
     assert.deepEqual(listed.map(({ log }) => log), [1, 2, 3].map((partition) => `${topic}/${partition}`));
