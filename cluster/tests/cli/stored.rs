@@ -147,15 +147,16 @@ fn opens_with(set: &str, level: u32, days_ahead: u64, mut variables: Vec<(&'stat
     if set.starts_with("unapplied") {
         cluster.wait("the upgrade's end", |it| it.quorate(&["upgrade", "finish"]).status.success());
     }
+    // That set's last entries came 22 days after the producers', and level 1 forgets them after one.
+    let keeps_producers = set != "unapplied-1";
     // `status` can fail until the time is accepted.
     cluster.wait("the newest format level", has_newest_level);
-    has_its_logs(&cluster);
+    has_its_logs(&cluster, keeps_producers);
     if run(&cluster, "clock accept --yes").starts_with("New records") {
-        has_its_logs(&cluster);
+        has_its_logs(&cluster, keeps_producers);
     }
 
-    // That set's last entries came 22 days after the producer's, and level 1 forgets it after one.
-    if set != "unapplied-1" {
+    if keeps_producers {
         knows_its_producer(&cluster);
     }
     knows_its_fence(&cluster);
@@ -193,7 +194,7 @@ fn has_newest_level(cluster: &Cluster) -> bool {
     status["nodes"].as_array().into_iter().flatten().filter(is_raised).count() == 3
 }
 
-fn has_its_logs(cluster: &Cluster) {
+fn has_its_logs(cluster: &Cluster, keeps_producers: bool) {
     let expected = cluster.path("expected");
     for log in logs(&expected) {
         for node in 1..=3 {
@@ -201,7 +202,11 @@ fn has_its_logs(cluster: &Cluster) {
             let read = format!("read {log} --node {node} --consistency linearizable --output json");
             assert_lines(&run(cluster, &read), &expected.join(format!("{log}.records.json")));
         }
-        let then = document(&expected.join(format!("{log}.json")));
+        let mut then = document(&expected.join(format!("{log}.json")));
+        if !keeps_producers {
+            // The leader removes expired producers at a time of its own.
+            then.as_object_mut().expect("a description").remove("producers");
+        }
         let now = cluster.json(&["log", "describe", &log]);
         assert!(includes(&now, &then), "{now} lacks something of {then}");
     }

@@ -1,4 +1,4 @@
-//! Raises a group that is below the floor ([`FormatLevel::FLOOR`]): a new one, or one with the data of
+//! Raises a group that is below the floor (`FormatLevel::FLOOR`): a new one, or one with the data of
 //! an old release. Until then it proposes nothing else, and serves no call (`api::levels`).
 //!
 //! The raise needs only a majority, and ignores `upgrade.hold`. No member can misapply it, because
@@ -8,7 +8,7 @@
 use std::{sync::Arc, time::Duration};
 
 use anyhow::{Context as _, anyhow};
-use quorate_state_machine::{entry::EntryBuilder, level::FormatLevel};
+use quorate_state_machine::{entry::EntryBuilder, types::TimestampMs};
 use tokio::sync::oneshot;
 
 use super::{levels::Levels, stamps::Stamps};
@@ -47,7 +47,8 @@ fn leads_with_current_state(group: &Group) -> bool {
 }
 
 async fn raise(group: &Group, stamps: &Stamps, levels: &Levels) -> anyhow::Result<()> {
-    let is_new = group.state().level() == FormatLevel::FIRST && group.view()?.log_count() == 0;
+    // Every entry with a command has a time.
+    let is_new = group.view()?.log_time() == TimestampMs(0);
     let level = levels.first_raise(group, is_new).await;
     stamps.prepare().await;
     // An earlier leader's raise may have been applied since the last check.

@@ -101,7 +101,7 @@ impl Levels {
     pub fn of_cluster(&self) -> FormatLevel {
         match self.first.state().level() {
             // The cluster or this node is new, and the calls wait until its level is known.
-            FormatLevel::FIRST => self.peers.mine().accepted,
+            FormatLevel::FIRST => FormatLevel::HIGHEST,
             level => level.max(FormatLevel::FLOOR),
         }
     }
@@ -120,7 +120,7 @@ impl Levels {
 
     /// The level to which the leader raises a group that is below the floor.
     ///
-    /// A new cluster has no earlier release to return to, so a founder that is down doesn't hold it back.
+    /// A new cluster has no earlier release to return to, so only a founder that runs one holds it back.
     pub async fn first_raise(&self, group: &Group, is_new: bool) -> FormatLevel {
         if group.id != GroupId(0) || !is_new {
             return self.certain(group);
@@ -128,7 +128,7 @@ impl Levels {
         self.peers.ask(std::slice::from_ref(&self.first)).await;
         let answered = self.members().into_iter().filter(|member| member.build.is_some());
         let level = group.state().level();
-        group_level(level, FormatLevel::FLOOR, FormatLevel::HIGHEST, answered.collect()).accepted
+        group_level(level, FormatLevel::FLOOR, FormatLevel::HIGHEST, answered.collect()).possible
     }
 
     /// The level from which no member can keep this group.

@@ -82,16 +82,18 @@ async fn an_old_group_refuses_calls_until_a_majority_has_raised_it_despite_a_hol
         assert_eq!(until(TIMEOUT, whole).await.expect("a read").0, ["old", "new"]);
         cluster.wait_for(n, "has reached the floor", is_at_floor).await;
     }
+
+    let leader = cluster.leader().await;
+    let by_hand = cluster.admin(leader).raise_level(RaiseLevelRequest { group: 0 }).await;
+    assert_eq!(by_hand.expect("it overrides the hold").into_inner().level, HIGHEST);
+    assert_eq!(reported_level(&cluster, leader).await, HIGHEST);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_cluster_serves_at_the_floor_despite_a_hold() {
+async fn a_new_cluster_has_nothing_to_hold() {
     let cluster = Cluster::start(3, HELD).await;
     let leader = cluster.leader().await;
     create(&mut cluster.logs(leader), "a").await;
-    assert_eq!(reported_level(&cluster, leader).await, FLOOR);
-    let by_hand = cluster.admin(leader).raise_level(RaiseLevelRequest { group: 0 }).await;
-    assert_eq!(by_hand.expect("nothing holds it back").into_inner().level, HIGHEST);
     assert_eq!(reported_level(&cluster, leader).await, HIGHEST);
 }
 
