@@ -81,6 +81,10 @@ export function timeParameter(name: string, time: Start["since"]): string | unde
   if (time instanceof Date && Number.isNaN(time.getTime())) {
     throw invalid(`${name} is an invalid Date`);
   }
+  // The gateway refuses so small a number, because it could be seconds.
+  if (time instanceof Date && time.getUTCFullYear() < 1974) {
+    return time.toISOString();
+  }
   return (time instanceof Date ? time.getTime() : time)?.toString();
 }
 
