@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"strconv"
 	"sync"
 	"testing"
@@ -142,6 +143,9 @@ func newCluster() *fakeCluster {
 // Runs a test with a cluster.
 func withCluster(t *testing.T, test func(t *testing.T, cluster *fakeCluster), options ...grpc.ServerOption) {
 	t.Helper()
+	// All timers of a bubble share one context of the race detector, which crashes or hangs if two threads use it at
+	// once (golang/go#78156). It finds races between goroutines on one thread too.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		cluster := newCluster()
 		cluster.t = t
