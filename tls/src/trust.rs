@@ -234,6 +234,14 @@ pub fn is_for(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
         .is_ok_and(|parsed| parsed.verify_is_valid_for_subject_name(name).is_ok())
 }
 
+/// Whether the certificate's extended key usage allows it to serve. One without that extension allows everything.
+#[must_use]
+pub fn is_for_servers(certificate: &CertificateDer<'_>) -> bool {
+    x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, parsed)| {
+        parsed.extended_key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.server_auth))
+    })
+}
+
 /// The error to report to the peer.
 fn reason(why: webpki::Error) -> CertificateError {
     use webpki::Error as E;

@@ -10,7 +10,7 @@ use quorate_tls::{
     CertificateDer,
     identity::Identity,
     presented::Presented,
-    trust::{Accepted, is_for},
+    trust::{Accepted, is_for, is_for_servers},
 };
 use tokio_rustls::rustls::pki_types::ServerName;
 
@@ -81,13 +81,14 @@ impl Peer {
         self.0.shown.get()?.client.as_ref()
     }
 
-    /// Whether the certificate is valid for this `host:port`.
+    /// Whether the certificate is valid for a server at this `host:port`. That of a client on the same machine is not.
     #[must_use]
     pub fn is_for(&self, address: &str) -> bool {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let name = ServerName::try_from(host);
-        self.0.shown.get().zip(name.ok()).is_some_and(|(shown, name)| is_for(&shown.der, &name))
+        let shown = self.0.shown.get().filter(|shown| is_for_servers(&shown.der));
+        shown.zip(name.ok()).is_some_and(|(shown, name)| is_for(&shown.der, &name))
     }
 
     /// Whether a certificate was presented.

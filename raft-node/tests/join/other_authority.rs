@@ -20,12 +20,15 @@ use super::{
     until,
 };
 
-/// Writes a certificate for these addresses.
+/// Writes a certificate for these addresses. One that is named `neighbour` can't serve.
 fn issue(dir: &Path, issuer: &Issuer<'_, KeyPair>, name: &str, common: &str, addresses: &[String]) {
     let mut params = CertificateParams::new(addresses).unwrap();
     params.distinguished_name.push(DnType::CommonName, common);
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    if name == "neighbour" {
+        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
+    }
     let key = KeyPair::generate().unwrap();
     let certificate = params.signed_by(&key, issuer).unwrap();
     fs::write(dir.join(format!("{name}.pem")), certificate.pem()).unwrap();
@@ -72,6 +75,8 @@ fn certified_nodes() -> Nodes {
     // Of the same authority, for another machine.
     issue(nodes.path(), &issuer, "node-3", "n3", &[host(90)]);
     issue(nodes.path(), &issuer, "client", "root", &[]);
+    // Of a program on a node's machine.
+    issue(nodes.path(), &issuer, "neighbour", "shop", &[host(1)]);
     (nodes.has_certificates, nodes.has_principals) = (true, true);
     nodes
 }
@@ -96,9 +101,13 @@ async fn a_node_is_known_by_the_address_in_its_certificate() {
     let hello =
         async |certificate, node| hello(&nodes, certificate, &status.cluster_id, node).await;
     assert_eq!(hello("node-1", ids["node-1"]).await, Ok(()), "it speaks for itself");
-    for (certificate, node) in
-        [("node-1", ids["node-2"]), ("node-3", ids["node-1"]), ("node-3", 9), ("client", 9)]
-    {
+    for (certificate, node) in [
+        ("node-1", ids["node-2"]),
+        ("node-3", ids["node-1"]),
+        ("node-3", 9),
+        ("client", 9),
+        ("neighbour", ids["node-1"]),
+    ] {
         let refused = hello(certificate, node).await;
         assert_eq!(refused, Err(Code::PermissionDenied), "{certificate} for node {node}");
     }
