@@ -245,7 +245,7 @@ func (c *Client) SetCursor(ctx context.Context, log, cursor string, options Curs
 		if err := checkUnits(hold.MaxAge); err != nil {
 			return CursorInfo{}, err
 		}
-		if hold.Unset != 0 {
+		if *hold != (CursorHold{}) {
 			request.Unset = hold.Unset.toWire()
 		}
 		request.Hold = &pb.CursorHold{MaxBytes: optional(hold.MaxBytes)}

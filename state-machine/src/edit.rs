@@ -25,6 +25,11 @@ impl Edit {
         }
     }
 
+    /// Whether the change doesn't name a limit that has the value `limit`.
+    pub(crate) fn leaves_out(self, limit: Option<u64>) -> bool {
+        self == Self::Keep && limit.is_some()
+    }
+
     pub(crate) fn encode(self, out: &mut impl Output) {
         match self {
             Self::Keep => out.push(0),

@@ -65,6 +65,8 @@ pub enum Accepted {
     RetentionSet(LogDescription),
     /// The log after the change.
     TableLimitsSet(LogDescription),
+    /// The log after the change, and the deletions of the rows that had expired before it.
+    TableLimitsChanged(LogDescription, Option<Appended>),
     /// A step of compaction, and whether another one can follow at once.
     Compacted(Incarnation, bool),
     /// A step of expiry, or of a deletion by prefix.
@@ -494,10 +496,16 @@ pub enum Refused {
     NoTable(LogName),
     /// A whole retention lacks a limit that the log has.
     #[error(
-        "the new retention of log {0:?} leaves out a limit that the log has. To keep the limit, \
-         repeat it. To remove it, name it with an SDK or a command of release 0.11.0 or later"
+        "the change of log {0:?} leaves out a limit that is set. To keep the limit, repeat it. To \
+         remove it, name it in `unset`, or with an SDK or a command of release 0.11.0 or later"
     )]
     LimitLeftOut(LogName),
+    /// A longer default time to live would make rows readable again that have expired.
+    #[error(
+        "table {0:?} has expired rows that are not deleted yet, and this change would bring them \
+         back. Repeat it when they are deleted. To bring them back, turn the table's expiry off first"
+    )]
+    RevivesRows(LogName),
     /// The table's policy deletes rows, which its followers and caches would not notice.
     #[error(
         "log {0:?} can't be used by key in this way, because its topic's cleanup.policy deletes \
@@ -688,6 +696,7 @@ impl Refused {
             Self::TooManyLinks { .. } => 36,
             Self::NoTable(_) => 37,
             Self::LimitLeftOut(_) => 62,
+            Self::RevivesRows(_) => 63,
             Self::NoKeyAccess(_) => 51,
             Self::Partitioned { .. } => 61,
             Self::RowsNotReady(_) => 52,

@@ -255,11 +255,22 @@ fn only_its_coordinator_moves_the_cursor_of_a_kafka_group() {
     let rewind = || set(Some(Start::Oldest), None);
     for (level, offset) in [(FormatLevel::V0_10, 0), (FormatLevel::V0_11, 3)] {
         let mut group = group_at(level, None);
-        group.ok(rewind());
+        let is_refused =
+            |group: &mut Group| matches!(group.run(rewind()), Err(Refused::CursorUse { .. }));
+        assert_eq!(
+            is_refused(&mut group),
+            level == FormatLevel::V0_11,
+            "it may have members already"
+        );
         group.ok(commit(3, 5));
-        let is_refused = matches!(group.run(rewind()), Err(Refused::CursorUse { .. }));
-        assert_eq!(is_refused, level == FormatLevel::V0_11);
+        assert_eq!(is_refused(&mut group), level == FormatLevel::V0_11);
         group.ok(set(None, Some(Hold { bytes: Some(9), age_ms: None })));
         assert_eq!(committed(&group), Some((offset, 5)));
     }
+    // A queue refuses the first commit without a cursor.
+    let queue = Retention { trim_acknowledged: true, ..Retention::default() };
+    let mut group = group_at(FormatLevel::V0_11, Some(queue));
+    assert!(group.run(set(Some(Start::End), None)).is_err());
+    group.ok(rewind());
+    assert!(group.run(rewind()).is_err());
 }

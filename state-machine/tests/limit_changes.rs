@@ -2,14 +2,15 @@
 
 use quorate_state_machine::{
     command::{
-        ChangeHold, ChangeRetention, ChangeTableLimits, CreateLog, CursorId, RetentionEdits,
+        ChangeHold, ChangeRetention, ChangeTableLimits, CreateLog, CursorId, NewCleanup,
+        RetentionEdits,
     },
     cursor::{CursorName, Hold, Mode},
     edit::Edit::{self, Keep, Set, Unset},
     level::FormatLevel,
     outcome::{Accepted, Refused},
     retention::{OnFull, Retention},
-    table::Limits,
+    table::{Limits, Policy},
 };
 
 use crate::copies::{Group, append, name};
@@ -41,7 +42,7 @@ fn queue() -> Group {
 }
 
 fn change(edits: RetentionEdits) -> ChangeRetention {
-    ChangeRetention { name: name(), edits, is_whole: false, incarnation: None }
+    ChangeRetention { name: name(), edits, is_whole: false, cleanup: None, incarnation: None }
 }
 
 fn max_records(max_records: Edit) -> RetentionEdits {
@@ -137,6 +138,7 @@ fn a_table_keeps_the_limits_that_a_change_does_not_name() {
             max_bytes,
             keep_deletions_ms,
             default_ttl_ms,
+            is_whole: false,
             incarnation: None,
         });
         assert_eq!(group.log().table.map(|table| table.limits), Some(expected));
@@ -153,10 +155,62 @@ fn a_hold_keeps_the_limit_that_a_change_does_not_name() {
         (Unset, Keep, Hold { bytes: None, age_ms: Some(7) }),
         (Keep, Unset, Hold::default()),
     ] {
-        let change = ChangeHold { id: id.clone(), mode: Mode::Ordered, to: None, bytes, age_ms };
+        let change = ChangeHold {
+            id: id.clone(),
+            mode: Mode::Ordered,
+            to: None,
+            bytes,
+            age_ms,
+            is_whole: false,
+        };
         let Ok(Accepted::CursorSet(_, cursor)) = group.run(change) else { panic!("it is refused") };
         assert_eq!(cursor.hold, expected);
     }
+}
+
+#[test]
+fn whole_limits_of_a_table_or_a_hold_must_repeat_those_that_are_set() {
+    let old = Limits { max_bytes: Some(100), keep_deletions_ms: 5, ..Limits::default() };
+    let mut group = with_log(FormatLevel::V0_11, None, Some(old));
+    let table = |max_bytes, keep_deletions_ms| ChangeTableLimits {
+        name: name(),
+        max_bytes,
+        keep_deletions_ms,
+        default_ttl_ms: Keep,
+        is_whole: true,
+        incarnation: None,
+    };
+    let left_out = Err(Refused::LimitLeftOut(name()));
+    assert_eq!(group.run(table(Keep, Set(6))), left_out);
+    assert_eq!(group.run(table(Set(200), Keep)), left_out);
+    group.ok(table(Set(200), Set(6)));
+
+    let id = CursorId { log: name(), incarnation: None, name: CursorName::new("c").unwrap() };
+    let hold = |bytes, age_ms| ChangeHold {
+        id: id.clone(),
+        mode: Mode::Ordered,
+        to: None,
+        bytes,
+        age_ms,
+        is_whole: true,
+    };
+    group.ok(hold(Set(5), Keep));
+    assert_eq!(group.run(hold(Keep, Set(7))), left_out);
+    group.ok(hold(Set(5), Set(7)));
+    assert_eq!(group.run(hold(Set(6), Keep)), left_out);
+}
+
+#[test]
+fn a_new_cleanup_policy_keeps_the_limits_that_it_does_not_name() {
+    let mut group = queue();
+    let edits = RetentionEdits { max_age_ms: Set(5), ..RetentionEdits::default() };
+    let cleanup = Some(NewCleanup { policy: Policy::Delete, keep_deletions_ms: 7 });
+    group.ok(ChangeRetention { cleanup, ..change(edits) });
+    let log = group.log();
+    assert_eq!(log.retention, Some(Retention { max_age_ms: Some(5), ..QUEUE }));
+    let limits = log.table.expect("a log with a policy is a table").limits;
+    assert_eq!(limits.cleanup.map(|cleanup| cleanup.policy), Some(Policy::Delete));
+    assert_eq!(limits.keep_deletions_ms, 7);
 }
 
 #[test]

@@ -126,6 +126,27 @@ fn a_suspended_bound_ends_only_on_request() {
 }
 
 #[test]
+fn a_change_of_one_limit_keeps_the_other() {
+    let limits =
+        |max_loss_ms, max_age_ms| change(LinkChange::ChangeLimits { max_loss_ms, max_age_ms });
+    let max_age_ms =
+        |group: &Group| group.state.reader().unwrap().links().unwrap()[0].limits.max_age_ms;
+    let mut group = promoted(FormatLevel::V0_11);
+    for (next, expected, expected_age_ms) in [
+        (limits(None, Some(5)), (0, 1000), 5),
+        (limits(Some(7), None), (7, 0), 5),
+        (limits(None, Some(0)), (7, 0), 0),
+        (limits(Some(0), None), (0, 0), 0),
+    ] {
+        group.ok(next);
+        assert_eq!((bounds(&group), max_age_ms(&group)), (expected, expected_age_ms));
+    }
+    let mut group = promoted(FormatLevel::V0_11);
+    group.ok(limits(Some(0), None));
+    assert_eq!(bounds(&group), (0, 0), "no bound is no suspended bound either");
+}
+
+#[test]
 fn a_new_peer_leaves_the_bound_suspended_until_it_is_current() {
     let mut group = Group::at(FormatLevel::V0_10);
     group.ok(change(create(Role::Source, 1000)));

@@ -7,6 +7,7 @@ use prost::Message;
 use quorate_state_machine::{
     clock::Stamp,
     command::*,
+    edit::Edit,
     keys,
     level::FormatLevel,
     limits::REMOVAL_KEYS,
@@ -311,6 +312,53 @@ fn expired_rows_are_absent_while_their_deletion_is_off() {
     group.ok(ExpireRows { name: name() });
     assert_eq!(visible(&mut group), ["long", "never"]);
     assert_eq!(group.log().table.unwrap().keys, 4);
+}
+
+fn change_ttl(default_ttl_ms: Edit) -> ChangeTableLimits {
+    ChangeTableLimits {
+        name: name(),
+        max_bytes: Edit::Keep,
+        keep_deletions_ms: Edit::Keep,
+        default_ttl_ms,
+        is_whole: false,
+        incarnation: None,
+    }
+}
+
+#[test]
+fn a_longer_default_deletes_the_rows_that_have_expired_and_extends_the_others() {
+    for longer in [Edit::Set(50 * HOUR), Edit::Unset] {
+        let mut group = sessions(FormatLevel::V0_11);
+        group.pass(HOUR / 2);
+        group.ok(put(vec![record("young", None)]));
+        group.pass(HOUR / 2);
+        group.ok(change_ttl(longer));
+        assert_eq!(summary(&group), "long@1 never@2 own@3 young@4 -default@5");
+        group.pass(2 * HOUR);
+        group.ok(MarkDigest);
+        assert_eq!(visible(&mut group), ["long", "never", "young"]);
+    }
+}
+
+#[test]
+fn a_longer_default_is_refused_while_it_would_bring_back_rows_that_it_cannot_delete() {
+    let revives = Err(Refused::RevivesRows(name()));
+    let mut crowded = sessions(FormatLevel::V0_11);
+    crowded.ok(put((0..REMOVAL_KEYS).map(|key| record(&key.to_string(), None)).collect()));
+    crowded.pass(HOUR);
+    assert_eq!(crowded.run(change_ttl(Edit::Unset)), revives);
+    expire(&mut crowded, NOW + HOUR);
+    crowded.ok(change_ttl(Edit::Unset));
+
+    let mut group = sessions(FormatLevel::V0_11);
+    be_down_for(&mut group, 60 * HOUR);
+    assert_eq!(group.run(change_ttl(Edit::Set(70 * HOUR))), revives);
+    group.ok(change_ttl(Edit::Set(HOUR - 1)));
+    assert_eq!(visible(&mut group), ["long", "never"]);
+    // So an operator saves the rows that a wrong clock hides.
+    group.ok(SetExpiry { name: name(), on: false, incarnation: None });
+    group.ok(change_ttl(Edit::Set(70 * HOUR)));
+    assert_eq!(visible(&mut group), ["default", "long", "never"]);
 }
 
 #[test]

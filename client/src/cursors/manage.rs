@@ -128,14 +128,16 @@ impl Client {
         change: &CursorChange,
         incarnation: Option<u64>,
     ) -> Result<CursorInfo> {
+        // A hold without limits and without `unset` removes the hold.
+        let sets_limit = |hold: CursorHold| hold.max_bytes.is_some() || hold.max_age.is_some();
+        let names_limits = change.hold.is_some_and(sets_limit) || !change.unset.is_empty();
         let request = wire::SetCursorRequest {
             log: log.to_owned(),
             cursor: cursor.to_owned(),
             incarnation,
             mode: change.mode.to_wire(),
             to: change.to.map(CursorPlace::to_wire),
-            unset: (!change.unset.is_empty())
-                .then(|| crate::retention::unset_to_wire(&change.unset)),
+            unset: names_limits.then(|| crate::retention::unset_to_wire(&change.unset)),
             hold: change.hold.map(|hold| wire::CursorHold {
                 max_bytes: hold.max_bytes,
                 max_age_ms: hold.max_age.map(ms),

@@ -7,6 +7,7 @@ use crate::{
     Attributes, Client, CreatedLog, Error, LimitKind, LogInfo, LogOptions, Retention,
     RetentionChange, RetentionPolicy,
     call::{Call, rpc},
+    retention::unset_to_wire,
     retry::Safety,
     table::TableLimits,
 };
@@ -69,8 +70,18 @@ fn change_between(old: Retention, new: Retention) -> RetentionChange {
 }
 
 /// Sets the policy and the retention in one step, so that no retention that is meant to compact
-/// ever deletes.
+/// ever deletes. The policy decides what the age and the size mean, so the change always names both.
 async fn set_policy(client: &Client, log: &LogInfo, wanted: Limits) -> Result<(), Error> {
+    let old = Limits::of(log).retention.unwrap_or_default().limits;
+    let new = wanted.retention.unwrap_or_default().limits;
+    let set = Retention { max_age: new.max_age, max_bytes: new.max_bytes, ..Retention::default() };
+    let removed = [
+        (LimitKind::MaxAge, new.max_age.is_none()),
+        (LimitKind::MaxBytes, new.max_bytes.is_none()),
+        (LimitKind::MaxRecords, old.max_records.is_some() && new.max_records.is_none()),
+    ];
+    let unset: Vec<_> =
+        removed.into_iter().filter_map(|(limit, is_removed)| is_removed.then_some(limit)).collect();
     let compact = Cleanup { policy: CleanupPolicy::Compact.into(), ..Cleanup::default() };
     let request = wire::SetTableLimitsRequest {
         expiry: None,
@@ -80,7 +91,8 @@ async fn set_policy(client: &Client, log: &LogInfo, wanted: Limits) -> Result<()
         incarnation: Some(log.incarnation),
         cleanup: Some(wire::CleanupChange {
             cleanup: Some(wanted.cleanup.unwrap_or(compact)),
-            retention: wanted.retention.map(RetentionPolicy::to_wire),
+            retention: Some(RetentionPolicy::from(set).to_wire()),
+            unset: Some(unset_to_wire(&unset)),
         }),
     };
     let call = Call::write("SetTableLimits", &log.name, Safety::Repeatable);

@@ -474,6 +474,16 @@ impl Cluster {
         serde_json::from_slice(&output.stdout).unwrap_or_else(|e| panic!("{e}: {output:?}"))
     }
 
+    /// Gives a Kafka group an offset that no coordinator has committed, as a restore does.
+    pub fn commit_offset(&self, log: &str, group: &str, offset: u64) {
+        let commit = quorate_client::Commit { offset, ..Default::default() };
+        let cursor = format!("kafka:{group}");
+        let runtime = tokio::runtime::Runtime::new().expect("a runtime");
+        let committed =
+            runtime.block_on(async { self.client().commit_cursor(log, &cursor, &commit).await });
+        committed.expect("a commit");
+    }
+
     /// A log's next offset.
     #[track_caller]
     pub fn next_offset(&self, log: &str) -> u64 {

@@ -58,7 +58,7 @@ fn a_topic_is_managed_as_a_whole() {
         assert!(cluster.quorate_with(&["append", log], b"a\nb\nc\n").status.success());
     }
     ok("cursor move orders billing --to 1");
-    ok("cursor move orders/2 kafka:audit --to end");
+    cluster.commit_offset("orders/2", "audit", 3);
 
     let topic = json("topic describe orders");
     assert_eq!(topic["settings"], json!({ "retention.bytes": "1048576" }));

@@ -402,10 +402,11 @@ pub(super) async fn set(
     let merges = request.unset.is_some() || sets_limit && limit_edits::are_merged(context, group)?;
     let command = if merges {
         let given = hold.unwrap_or_default();
+        let is_whole = request.unset.is_none();
         let unset = Unset::new(request.unset, "a hold", &[LimitKind::MaxBytes, LimitKind::MaxAge])?;
         let bytes = unset.edit(LimitKind::MaxBytes, given.bytes)?;
         let age_ms = unset.edit(LimitKind::MaxAge, given.age_ms)?;
-        caller.asks(ChangeHold { id, mode, to, bytes, age_ms })
+        caller.asks(ChangeHold { id, mode, to, bytes, age_ms, is_whole })
     } else {
         caller.asks(SetCursor { id, mode, to, hold })
     };

@@ -79,7 +79,13 @@ pub(super) fn from_wire(retention: Option<wire::Retention>) -> Result<Option<Ret
     Ok((retention != Retention::default()).then_some(retention))
 }
 
-fn edits(set: Retention, unset: &Unset) -> Result<RetentionEdits, ApiError> {
+/// What a request does to each limit.
+pub(super) fn edits(
+    set: Option<Retention>,
+    unset: Option<wire::UnsetLimits>,
+) -> Result<RetentionEdits, ApiError> {
+    let set = set.unwrap_or_default();
+    let unset = Unset::new(unset, "a retention", &LIMITS)?;
     let refuses = set.on_full == OnFull::RefuseAppends;
     Ok(RetentionEdits {
         max_age_ms: unset.edit(LimitKind::MaxAge, set.max_age_ms)?,
@@ -105,11 +111,11 @@ pub(super) async fn set(
     // The SDKs of 0.10.0 state `on_full` in every request, and remove a limit by leaving it out.
     let states_on_full =
         request.retention.is_some_and(|it| it.on_full() != wire::OnFull::Unspecified);
-    let unset = Unset::new(request.unset, "a retention", &LIMITS)?;
     let change = ChangeRetention {
         name: name.clone(),
-        edits: edits(given.unwrap_or_default(), &unset)?,
+        edits: edits(given, request.unset)?,
         is_whole: states_on_full && !has_unset,
+        cleanup: None,
         incarnation,
     };
     // Linearizable, so that it reports or trims exactly what was acknowledged.

@@ -5,7 +5,10 @@ use std::collections::BTreeSet;
 use prost::Message;
 use quorate_proto::v1::{self as wire, LimitKind};
 use quorate_state_machine::{
-    command::{AppendPart, ChangeTableLimits, DeleteRows, SetCleanup, SetExpiry, SetTableLimits},
+    command::{
+        AppendPart, ChangeRetention, ChangeTableLimits, DeleteRows, NewCleanup, SetCleanup,
+        SetExpiry, SetTableLimits,
+    },
     limits,
     table::{KeyCondition, Limits, Row, Table},
     types::{GroupId, Incarnation, Offset, TimestampMs, WriterEpoch},
@@ -144,25 +147,36 @@ pub(super) async fn set_limits(
         }
         context.execute(group, caller.asks(SetExpiry { name, on, incarnation }), deadline).await?
     } else if let Some(change) = request.cleanup {
-        let command = SetCleanup {
-            name,
-            policy: cleanup::from_wire(change.cleanup.unwrap_or_default())?.policy,
-            retention: retention::from_wire(change.retention)?,
-            keep_deletions_ms: limits.keep_deletions_ms,
-            incarnation,
+        let policy = cleanup::from_wire(change.cleanup.unwrap_or_default())?.policy;
+        let retention = retention::from_wire(change.retention)?;
+        let keep_deletions_ms = limits.keep_deletions_ms;
+        let command = match change.unset {
+            Some(unset) => caller.asks(ChangeRetention {
+                name,
+                edits: retention::edits(retention, Some(unset))?,
+                is_whole: false,
+                cleanup: Some(NewCleanup { policy, keep_deletions_ms }),
+                incarnation,
+            }),
+            None => {
+                caller.asks(SetCleanup { name, policy, retention, keep_deletions_ms, incarnation })
+            }
         };
-        context.execute(group, caller.asks(command), deadline).await?
+        context.execute(group, command, deadline).await?
     } else if request.unset.is_some() || limit_edits::are_merged(context, group)? {
         let known = [LimitKind::MaxBytes, LimitKind::KeepDeletions, LimitKind::DefaultTtl];
+        let is_whole = request.unset.is_none();
         let unset = Unset::new(request.unset, "a table", &known)?;
         let command = ChangeTableLimits {
             name,
             max_bytes: unset.edit(LimitKind::MaxBytes, given.max_bytes)?,
             keep_deletions_ms: unset.edit(LimitKind::KeepDeletions, given.keep_deletions_ms)?,
             default_ttl_ms: unset.edit(LimitKind::DefaultTtl, given.default_ttl_ms)?,
+            is_whole,
             incarnation,
         };
-        context.execute(group, caller.asks(command), deadline).await?
+        let (outcome, (log, _)) = context.execute(group, caller.asks(command), deadline).await?;
+        (outcome, log)
     } else {
         let command = SetTableLimits { name, limits, incarnation };
         context.execute(group, caller.asks(command), deadline).await?

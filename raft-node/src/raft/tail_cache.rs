@@ -194,6 +194,7 @@ impl TailCache {
                     | Accepted::LinkChanged(_, _, parts)
                     | Accepted::Mirrored(Mirrored { batches: parts, .. }) => parts.as_slice(),
                     Accepted::RowsRemoved(removed) => std::slice::from_ref(&removed.deletions),
+                    Accepted::TableLimitsChanged(_, deletions) => deletions.as_slice(),
                     _ => &[],
                 };
                 let delivered = match accepted {
@@ -212,7 +213,12 @@ impl TailCache {
                         entry.batches.push((log, batch.first_offset));
                     }
                     // All other batches are slices of the entry's payload.
-                    if matches!(accepted, Accepted::RowsRemoved(_) | Accepted::LinkChanged(..)) {
+                    if matches!(
+                        accepted,
+                        Accepted::RowsRemoved(_)
+                            | Accepted::TableLimitsChanged(..)
+                            | Accepted::LinkChanged(..)
+                    ) {
                         entry.bytes += batch.body.stored_len();
                     }
                     inner.appended(log, batch, item.at, limit_bytes > 0);

@@ -47,7 +47,7 @@ async fn also_delete(logs: &mut Logs) {
     let request = SetTableLimitsRequest {
         name: LOG.into(),
         limits: Some(TableLimits::default()),
-        cleanup: Some(CleanupChange { cleanup: Some(cleanup), retention: None }),
+        cleanup: Some(CleanupChange { cleanup: Some(cleanup), retention: None, unset: None }),
         ..Default::default()
     };
     logs.set_table_limits(request).await.unwrap();

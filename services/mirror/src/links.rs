@@ -5,7 +5,7 @@ use quorate_client::{
     Client,
     copy::{Change, CreateLink, LinkRole, LinkStatus},
 };
-use quorate_proto::patterns;
+use quorate_proto::{copy::v1::LinkLimitsChange, patterns};
 
 use crate::{
     Error, Limits, Mirror, Result,
@@ -38,13 +38,15 @@ pub(crate) async fn inherit_bound(new: &Site, old: &Site) -> Result<()> {
     Ok(())
 }
 
-/// Sets the limits at one site. A suspended bound on loss stays, unless `max_loss_ms` was given.
-async fn apply(site: &Site, limits: Limits, max_loss_ms: Option<u64>) -> Result<()> {
-    if max_loss_ms == Some(0) {
-        site.change(Change::SuspendMaxLossMs(0), |row| row.suspended_max_loss_ms() > 0).await?;
-    }
-    site.change(Change::SetLimits(limits), |_| true).await?;
-    Ok(())
+/// Sets the limits that are given at one site, and returns all of its limits.
+async fn apply(site: &Site, max_loss_ms: Option<u64>, max_age_ms: Option<u64>) -> Result<Limits> {
+    let change = LinkLimitsChange { max_loss_ms, max_age_ms };
+    site.change(Change::ChangeLimits(change), |_| true).await?;
+    let row = &site.rows[0];
+    Ok(Limits {
+        max_loss_ms: max_loss_ms.unwrap_or(row.max_loss_ms),
+        max_age_ms: max_age_ms.unwrap_or(row.max_age_ms),
+    })
 }
 
 impl Mirror {
@@ -110,10 +112,8 @@ impl Mirror {
         // After a promotion the sites' limits differ, and the new source's count.
         let (copy, source) = if is_copy(&here.rows[0]) { (here, other) } else { (other, here) };
         check_bound(&source, &source.rows[0].patterns, max_loss_ms.unwrap_or(0))?;
-        let limits = changed(&source, max_loss_ms, max_age_ms);
-        apply(&copy, limits, max_loss_ms).await?;
-        apply(&source, limits, max_loss_ms).await?;
-        Ok(limits)
+        apply(&copy, max_loss_ms, max_age_ms).await?;
+        apply(&source, max_loss_ms, max_age_ms).await
     }
 }
 
@@ -159,14 +159,6 @@ fn check_bound(source: &Site, patterns: &[String], max_loss_ms: u64) -> Result<(
     )))
 }
 
-fn changed(site: &Site, max_loss_ms: Option<u64>, max_age_ms: Option<u64>) -> Limits {
-    let row = &site.rows[0];
-    Limits {
-        max_loss_ms: max_loss_ms.unwrap_or(row.max_loss_ms),
-        max_age_ms: max_age_ms.unwrap_or(row.max_age_ms),
-    }
-}
-
 /// Like [`Mirror::set_limits`], at one site alone.
 pub async fn set_limits(
     site: &Client,
@@ -176,7 +168,5 @@ pub async fn set_limits(
 ) -> Result<Limits> {
     let site = Site::read(site, name, true).await?.complete()?;
     check_bound(&site, &site.rows[0].patterns, max_loss_ms.unwrap_or(0))?;
-    let limits = changed(&site, max_loss_ms, max_age_ms);
-    apply(&site, limits, max_loss_ms).await?;
-    Ok(limits)
+    apply(&site, max_loss_ms, max_age_ms).await
 }

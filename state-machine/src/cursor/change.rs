@@ -9,11 +9,12 @@ use super::{
 };
 use crate::{
     access::{Action, Permission},
-    apply::{Applied, Context, Session, or_refuse},
+    apply::{Applied, Context, Done, Session, or_refuse},
     codec::{Input, Malformed, Output},
     command::{Kinds, Replicated, answer},
     edit::Edit,
     level::FormatLevel,
+    outcome::Refused,
     types::Incarnation,
     view::View,
 };
@@ -30,6 +31,8 @@ pub struct ChangeHold {
     pub to: Option<Start>,
     pub bytes: Edit,
     pub age_ms: Edit,
+    /// The caller has sent a whole hold. The change is refused if it leaves out a limit of the cursor's.
+    pub is_whole: bool,
 }
 
 answer!(ChangeHold => CursorSet(incarnation: Incarnation, cursor: Box<Cursor>));
@@ -47,6 +50,7 @@ impl Replicated for ChangeHold {
         }
         self.bytes.encode(out);
         self.age_ms.encode(out);
+        out.push(u8::from(self.is_whole));
     }
 
     fn decode(_: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
@@ -56,6 +60,7 @@ impl Replicated for ChangeHold {
             to: if input.flag()? { Some(start(input)?) } else { None },
             bytes: Edit::read(input)?,
             age_ms: Edit::read(input)?,
+            is_whole: input.flag()?,
         })
     }
 
@@ -67,6 +72,10 @@ impl Replicated for ChangeHold {
         let log = or_refuse!(mirror::find(session, &self.id)?);
         let cursor = load(session, log.incarnation, self.id.name.as_str())?;
         let old = cursor.map(|cursor| cursor.hold).unwrap_or_default();
+        if self.is_whole && (self.bytes.leaves_out(old.bytes) || self.age_ms.leaves_out(old.age_ms))
+        {
+            return Ok(Done::refused(Some(&log), Refused::LimitLeftOut(self.id.log.clone())));
+        }
         let hold = Hold {
             bytes: self.bytes.applied_to(old.bytes),
             age_ms: self.age_ms.applied_to(old.age_ms),

@@ -377,9 +377,13 @@ impl Replicated for SetCursor {
             cursor.position = offset_of(&log, Start::Oldest, compacted);
         }
         if let Some(to) = to {
+            let is_of_group = name.starts_with(KAFKA_PREFIX) && *mode == Mode::Ordered;
+            // Such a log refuses the first commit until the group has a cursor.
+            let is_queue = log.retained.is_some_and(|it| it.retention.trim_acknowledged);
+            let only_creates = is_queue && !exists && *to == Start::Oldest;
             // Only the coordinator knows whether the group has members, whose next commit would undo the move.
-            if cursor.has_coordinator() && session.has(FormatLevel::V0_11) {
-                let why = "it has the offset of a Kafka group, whose members would overwrite a move. Stop them, \
+            if is_of_group && !only_creates && session.has(FormatLevel::V0_11) {
+                let why = "it is the offset of a Kafka group, whose members would overwrite a move. Stop them, \
                            and use `kafka-consumer-groups.sh --reset-offsets` or a Kafka admin client";
                 return refuse(Refused::CursorUse { cursor: id.name.clone(), why: why.to_owned() });
             }

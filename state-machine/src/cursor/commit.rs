@@ -43,11 +43,6 @@ impl Cursor {
         self.commit.map(|commit| (commit.past_end.unwrap_or(self.position), commit.epoch))
     }
 
-    /// Whether a coordinator of this cluster has committed it. A copy's commit has the epoch 0.
-    pub(super) fn has_coordinator(&self) -> bool {
-        self.commit.is_some_and(|commit| commit.epoch > 0)
-    }
-
     /// From here on, the committed offset is the position.
     pub(super) fn forget_past_end(&mut self) {
         self.commit.iter_mut().for_each(|commit| commit.past_end = None);

@@ -4,7 +4,7 @@ use super::{Link, LinkKey, LinkLimits, Moment, Notice, Role, audit, contact, not
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Session},
-    codec::{Input, Malformed, Output, put_varint},
+    codec::{Input, Malformed, Output, put_option, put_varint},
     command::{Kinds, Replicated, answer},
     level::FormatLevel,
     limits::MAX_COPIED_NUMBER,
@@ -18,6 +18,8 @@ const CHANGE_LINK: u8 = 30;
 const CHANGE_LINK_TOPICS: u8 = 64;
 /// [`CHANGE_LINK_TOPICS`], with [`LinkChange::Suspend`].
 const SUSPEND_BOUND: u8 = 79;
+/// [`CHANGE_LINK_TOPICS`], with [`LinkChange::ChangeLimits`].
+const CHANGE_LIMITS: u8 = 89;
 
 /// Changes the group's part of a link. Each change may be repeated.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +55,11 @@ pub enum LinkChange {
         term: u64,
     },
     SetLimits(LinkLimits),
+    /// Sets the limits that are given, and keeps the other. 0 removes a limit, and also a suspended bound on loss.
+    ChangeLimits {
+        max_loss_ms: Option<u64>,
+        max_age_ms: Option<u64>,
+    },
     /// The mirror has everything up to this entry, which was made at this moment.
     Confirm {
         index: LogIndex,
@@ -125,11 +132,13 @@ impl Replicated for ChangeLink {
         (CHANGE_LINK, FormatLevel::V0_8),
         (CHANGE_LINK_TOPICS, FormatLevel::V0_9),
         (SUSPEND_BOUND, FormatLevel::V0_10),
+        (CHANGE_LIMITS, FormatLevel::V0_11),
     ];
 
     fn encode(&self, out: &mut impl Output) {
         out.push(match self.change {
             LinkChange::Suspend { .. } => SUSPEND_BOUND,
+            LinkChange::ChangeLimits { .. } => CHANGE_LIMITS,
             _ if self.concerns_topics() => CHANGE_LINK_TOPICS,
             _ => CHANGE_LINK,
         });
@@ -152,11 +161,16 @@ impl Replicated for ChangeLink {
             LinkChange::Revive { .. } => (24, &[]),
             LinkChange::Notify(notice) => (30, &[notice as u64]),
             LinkChange::Suspend { max_loss_ms } => (40, &[max_loss_ms]),
+            LinkChange::ChangeLimits { .. } => (41, &[]),
         };
         out.push(kind);
         numbers.iter().for_each(|number| put_varint(out, *number));
         if let LinkChange::Follow { peer, .. } | LinkChange::Revive { peer } = self.change {
             out.extend_from_slice(&peer);
+        }
+        if let LinkChange::ChangeLimits { max_loss_ms, max_age_ms } = self.change {
+            put_option(out, max_loss_ms);
+            put_option(out, max_age_ms);
         }
         if let LinkChange::Create { peer, role, limits } = self.change {
             out.extend_from_slice(&peer);
@@ -202,6 +216,10 @@ impl Replicated for ChangeLink {
                 LinkChange::Notify(Notice::with_number(input.varint()?)?)
             }
             40 if kind == SUSPEND_BOUND => LinkChange::Suspend { max_loss_ms: input.varint()? },
+            41 if kind == CHANGE_LIMITS => LinkChange::ChangeLimits {
+                max_loss_ms: input.option()?,
+                max_age_ms: input.option()?,
+            },
             _ => return Err(Malformed("a change of a link that this build does not know")),
         };
         Ok(Self { key, change })

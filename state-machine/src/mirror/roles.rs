@@ -163,6 +163,16 @@ pub(super) fn apply<V: View>(
                 suspension::set(session, &link, 0);
             }
         }
+        (LinkChange::ChangeLimits { max_loss_ms, max_age_ms }, _) => {
+            link.limits.max_age_ms = max_age_ms.unwrap_or(link.limits.max_age_ms);
+            if let Some(max_loss_ms) = max_loss_ms {
+                link.limits.max_loss_ms = max_loss_ms;
+                suspension::set(session, &link, 0);
+                if max_loss_ms == 0 {
+                    session.set_row(loss::key(key.id), None);
+                }
+            }
+        }
         (LinkChange::Suspend { .. }, _) if link.limits.max_loss_ms > 0 => {}
         (LinkChange::Suspend { max_loss_ms }, _) => suspension::set(session, &link, max_loss_ms),
         (LinkChange::Confirm { index, at }, _) => {

@@ -4,12 +4,13 @@ use super::{OnFull, Retention, commands::SetRetention};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
-    codec::{Input, Malformed, Output, put_option, put_text},
-    command::{Kinds, Replicated, answer},
+    codec::{Input, Malformed, Output, put_option, put_text, put_varint},
+    command::{Kinds, Replicated, SetCleanup, answer},
     edit::Edit,
     level::FormatLevel,
     logs,
     outcome::{LogDescription, Refused},
+    table::Policy,
     types::{Incarnation, LogName},
     view::View,
 };
@@ -51,6 +52,13 @@ impl RetentionEdits {
     }
 }
 
+/// The rest of a [`SetCleanup`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct NewCleanup {
+    pub policy: Policy,
+    pub keep_deletions_ms: u64,
+}
+
 /// Changes the named limits of a log's retention.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeRetention {
@@ -59,6 +67,8 @@ pub struct ChangeRetention {
     /// The caller has sent a whole retention, and may mean to keep or to remove a limit that it has
     /// left out. So the change is refused if the log has such a limit.
     pub is_whole: bool,
+    /// Set in the same step, because the policy decides whether the limits compact records or delete them.
+    pub cleanup: Option<NewCleanup>,
     /// Refuse if the name belongs to another incarnation.
     pub incarnation: Option<Incarnation>,
 }
@@ -94,6 +104,11 @@ impl Replicated for ChangeRetention {
             switch.into_iter().for_each(|is_on| out.push(u8::from(is_on)));
         }
         out.push(u8::from(self.is_whole));
+        out.push(u8::from(self.cleanup.is_some()));
+        if let Some(NewCleanup { policy, keep_deletions_ms }) = self.cleanup {
+            policy.encode(out);
+            put_varint(out, keep_deletions_ms);
+        }
         put_option(out, self.incarnation.map(|incarnation| incarnation.0));
     }
 
@@ -109,6 +124,13 @@ impl Replicated for ChangeRetention {
                 trim_acknowledged: input.flag()?.then(|| input.flag()).transpose()?,
             },
             is_whole: input.flag()?,
+            cleanup: match input.flag()? {
+                true => Some(NewCleanup {
+                    policy: Policy::read(input)?,
+                    keep_deletions_ms: input.varint()?,
+                }),
+                false => None,
+            },
             incarnation: input.option()?.map(Incarnation),
         })
     }
@@ -123,8 +145,13 @@ impl Replicated for ChangeRetention {
             Ok(retention) => retention,
             Err(refused) => return Ok(Done::refused(Some(&log), refused)),
         };
-        let set =
-            SetRetention { name: self.name.clone(), retention, incarnation: self.incarnation };
-        set.apply(session, context)
+        let (name, incarnation) = (self.name.clone(), self.incarnation);
+        match self.cleanup {
+            Some(NewCleanup { policy, keep_deletions_ms }) => {
+                SetCleanup { name, policy, retention, keep_deletions_ms, incarnation }
+                    .apply(session, context)
+            }
+            None => SetRetention { name, retention, incarnation }.apply(session, context),
+        }
     }
 }

@@ -1,15 +1,17 @@
 //! Changes the named limits of a table, and keeps the others.
 
-use super::{Limits, commands::SetTableLimits};
+use super::{Limits, expiry, removal};
 use crate::{
     access::{Action, Permission},
-    apply::{Applied, Context, Session, or_refuse},
+    apply::{Applied, Context, Done, Session, or_refuse},
+    attributes,
     codec::{Input, Malformed, Output, put_option, put_text},
     command::{Kinds, Replicated, answer},
     edit::Edit,
     level::FormatLevel,
     logs,
-    outcome::LogDescription,
+    outcome::{Appended, LogDescription, Refused},
+    schedule::Refusal,
     types::{Incarnation, LogName},
     view::View,
 };
@@ -17,17 +19,41 @@ use crate::{
 const CHANGE_TABLE_LIMITS: u8 = 82;
 
 /// Changes the named limits of a table. It keeps its rows, also if they exceed the new size.
+///
+/// A row that has expired must stay absent, because followers and caches have already left it out. So a longer
+/// default time to live first deletes such rows, and is refused if one step of expiry can't delete them all. Only a
+/// table whose expiry is off gets them back: that is how an operator saves rows after a restore or a wrong clock.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeTableLimits {
     pub name: LogName,
     pub max_bytes: Edit,
     pub keep_deletions_ms: Edit,
     pub default_ttl_ms: Edit,
+    /// The caller has sent all limits but the time to live. The change is refused if it leaves out one of the table's.
+    pub is_whole: bool,
     /// Refuse if the name belongs to another incarnation.
     pub incarnation: Option<Incarnation>,
 }
 
-answer!(ChangeTableLimits => TableLimitsSet(log: LogDescription));
+impl ChangeTableLimits {
+    fn leaves_out_a_limit(&self, old: Limits) -> bool {
+        let has_own_period = old.keep_deletions_ms != Limits::default().keep_deletions_ms;
+        self.max_bytes.leaves_out(old.max_bytes)
+            || self.keep_deletions_ms.leaves_out(has_own_period.then_some(old.keep_deletions_ms))
+    }
+
+    fn applied_to(&self, old: Limits) -> Limits {
+        let keep_deletions_ms = self.keep_deletions_ms.applied_to(Some(old.keep_deletions_ms));
+        Limits {
+            max_bytes: self.max_bytes.applied_to(old.max_bytes),
+            keep_deletions_ms: keep_deletions_ms.unwrap_or(Limits::default().keep_deletions_ms),
+            default_ttl_ms: self.default_ttl_ms.applied_to(old.default_ttl_ms).filter(|ms| *ms > 0),
+            ..old
+        }
+    }
+}
+
+answer!(ChangeTableLimits => TableLimitsChanged(log: LogDescription, deletions: Option<Appended>));
 
 impl Replicated for ChangeTableLimits {
     const KINDS: Kinds = &[(CHANGE_TABLE_LIMITS, FormatLevel::V0_11)];
@@ -38,6 +64,7 @@ impl Replicated for ChangeTableLimits {
         for edit in [self.max_bytes, self.keep_deletions_ms, self.default_ttl_ms] {
             edit.encode(out);
         }
+        out.push(u8::from(self.is_whole));
         put_option(out, self.incarnation.map(|incarnation| incarnation.0));
     }
 
@@ -47,6 +74,7 @@ impl Replicated for ChangeTableLimits {
             max_bytes: Edit::read(input)?,
             keep_deletions_ms: Edit::read(input)?,
             default_ttl_ms: Edit::read(input)?,
+            is_whole: input.flag()?,
             incarnation: input.option()?.map(Incarnation),
         })
     }
@@ -55,19 +83,35 @@ impl Replicated for ChangeTableLimits {
         Permission::on_log(Action::Configure, &self.name)
     }
 
-    fn apply<V: View>(&self, session: &mut Session<'_, V>, context: Context<'_>) -> Applied<Self> {
-        let log = or_refuse!(logs::find(session, self.name.as_str(), self.incarnation)?);
-        // `SetTableLimits` refuses a log that is not a table.
-        let old = log.table.as_ref().map(|table| table.limits).unwrap_or_default();
-        let keep_deletions_ms = self.keep_deletions_ms.applied_to(Some(old.keep_deletions_ms));
-        let limits = Limits {
-            max_bytes: self.max_bytes.applied_to(old.max_bytes),
-            keep_deletions_ms: keep_deletions_ms.unwrap_or(Limits::default().keep_deletions_ms),
-            // In that command, 0 removes the time to live.
-            default_ttl_ms: self.default_ttl_ms.applied_to(old.default_ttl_ms).or(Some(0)),
-            ..old
+    fn apply<V: View>(&self, session: &mut Session<'_, V>, _: Context<'_>) -> Applied<Self> {
+        let name = self.name.as_str();
+        let mut log = or_refuse!(logs::find(session, name, self.incarnation)?);
+        let Some(table) = log.table.as_deref() else {
+            return Ok(Done::refused(Some(&log), Refused::NoTable(self.name.clone())));
         };
-        let set = SetTableLimits { name: self.name.clone(), limits, incarnation: self.incarnation };
-        set.apply(session, context)
+        let limits = self.applied_to(table.limits);
+        if self.is_whole && self.leaves_out_a_limit(table.limits) {
+            return Ok(Done::refused(Some(&log), Refused::LimitLeftOut(self.name.clone())));
+        }
+        if limits.schedule && limits.default_ttl_ms.is_some() {
+            return Ok(Done::refused(Some(&log), Refusal::Setting(self.name.clone()).into()));
+        }
+        let lifetime_ms = |limits: Limits| limits.default_ttl_ms.unwrap_or(u64::MAX);
+        let mut deletions = None;
+        if lifetime_ms(limits) > lifetime_ms(table.limits) && !log.aging.expiry_off {
+            if let Some(refused) = removal::obstacle(name, &log) {
+                return Ok(Done::refused(Some(&log), refused));
+            }
+            let Some(expired) =
+                expiry::all_by_default(session, log.incarnation, table, &log.aging)?
+            else {
+                return Ok(Done::refused(Some(&log), Refused::RevivesRows(self.name.clone())));
+            };
+            deletions = Some(expired.write(session, &mut log)?);
+        }
+        log.table.as_deref_mut().expect("other logs were refused").set_limits(limits);
+        session.set_log(name, Some(log.clone()));
+        let described = attributes::describe(session, &self.name, &log)?;
+        Ok(Done::accepted(Some(&log), (described, deletions)))
     }
 }

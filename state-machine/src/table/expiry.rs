@@ -158,6 +158,30 @@ pub(super) fn take_expired<V: View>(
     Ok(removal)
 }
 
+/// All rows that read as absent because of the table's default. `None` if one step can't delete them: they are too
+/// many, or an outage has kept some from reaching their age.
+pub(super) fn all_by_default<V: View>(
+    session: &Session<'_, V>,
+    of: Incarnation,
+    table: &Table,
+    aging: &Aging,
+) -> Result<Option<Removal>, ViewError> {
+    let mut removal = Removal::default();
+    let (Some(sweep), Some(ttl_ms)) = (table.expiry.sweep, table.limits.default_ttl_ms) else {
+        return Ok(Some(removal));
+    };
+    let Some(rest) = by_default(session, (of, table), sweep.from, ttl_ms, aging, &mut removal)?
+    else {
+        return Ok(Some(removal));
+    };
+    // Later rows are no older than this one.
+    let listed = keys::row_by_offset(of, rest.from)..keys::after_incarnation(ROW_BY_OFFSET, of);
+    let next = store::first_stored(session, of, listed, 1, usize::MAX)?;
+    let Some((_, stored)) = next.first() else { return Ok(Some(removal)) };
+    let next = Listing::decode(stored).map_err(ViewError::damaged("a table's list of rows"))?;
+    Ok((after(next.timestamp, ttl_ms) > session.now()).then_some(removal))
+}
+
 /// Returns the first deadline that is still listed.
 fn by_deadline<V: View>(
     session: &mut Session<'_, V>,

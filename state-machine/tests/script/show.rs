@@ -49,7 +49,9 @@ pub fn outcome(outcome: &Outcome) -> String {
         Ok(Accepted::PlacementSet(_)) => "PlacementSet".to_owned(),
         Ok(Accepted::ArchiveReadsSet(log)) => format!("ArchiveReadsSet {}", description(log)),
         Ok(Accepted::Compacted(_, has_more)) => format!("Compacted has_more={has_more}"),
-        Ok(Accepted::TableLimitsSet(log)) => format!("TableLimitsSet {}", description(log)),
+        Ok(Accepted::TableLimitsSet(log) | Accepted::TableLimitsChanged(log, _)) => {
+            format!("TableLimitsSet {}", description(log))
+        }
         Ok(Accepted::RowsRemoved(removed)) => {
             format!("RowsRemoved {}", removed.deletions.records())
         }

@@ -6439,7 +6439,8 @@ type SetCursorRequest struct {
 	To *CursorPlace `protobuf:"bytes,5,opt,name=to,proto3" json:"to,omitempty"`
 	// The limits to set. Those that it leaves out stay as they are. An empty hold without `unset` removes both.
 	Hold *CursorHold `protobuf:"bytes,6,opt,name=hold,proto3" json:"hold,omitempty"`
-	// The limits to remove from the hold.
+	// The limits to remove from the hold. Send it with every hold, even if it is empty. Without it, a hold that leaves out
+	// one of the cursor's limits is refused with INVALID.
 	Unset         *UnsetLimits `protobuf:"bytes,7,opt,name=unset,proto3" json:"unset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8889,7 +8890,8 @@ type TableLimits struct {
 	// Deletions are remembered for this long after they were trimmed, for ScanTableRequest.from_offset. Absent: one day.
 	KeepDeletionsMs *uint64 `protobuf:"varint,2,opt,name=keep_deletions_ms,json=keepDeletionsMs,proto3,oneof" json:"keep_deletions_ms,omitempty"`
 	// Rows without Record.ttl_ms expire at this age, including those that were written before it was set. 0: none.
-	// Absent: none.
+	// Absent: none. A longer time brings back no row that has expired, unless the table's expiry is off: the change deletes
+	// such rows, or is refused with CONFLICT until they are deleted.
 	DefaultTtlMs *uint64 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
 	// Absent: CLEANUP_POLICY_COMPACT. SetTableLimits ignores it, and has a field of its own.
 	Cleanup *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
@@ -9050,8 +9052,10 @@ func (x *Cleanup) GetFirstOffset() uint64 {
 type CleanupChange struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cleanup *Cleanup               `protobuf:"bytes,1,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
-	// Absent: the log keeps all records.
-	Retention     *Retention `protobuf:"bytes,2,opt,name=retention,proto3" json:"retention,omitempty"`
+	// With `unset`, the limits to set. Without it, the log's whole retention.
+	Retention *Retention `protobuf:"bytes,2,opt,name=retention,proto3" json:"retention,omitempty"`
+	// The limits to remove from the retention. Those that neither field names stay as they are.
+	Unset         *UnsetLimits `protobuf:"bytes,3,opt,name=unset,proto3" json:"unset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9096,6 +9100,13 @@ func (x *CleanupChange) GetCleanup() *Cleanup {
 func (x *CleanupChange) GetRetention() *Retention {
 	if x != nil {
 		return x.Retention
+	}
+	return nil
+}
+
+func (x *CleanupChange) GetUnset() *UnsetLimits {
+	if x != nil {
+		return x.Unset
 	}
 	return nil
 }
@@ -9860,7 +9871,8 @@ type SetTableLimitsRequest struct {
 	Cleanup *CleanupChange `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
 	// Turns the deletion of expired rows on or off, also in an unfinished restore, and changes nothing else.
 	Expiry *bool `protobuf:"varint,5,opt,name=expiry,proto3,oneof" json:"expiry,omitempty"`
-	// The limits to remove. Not with `cleanup` or `expiry`.
+	// The limits to remove. Send it even if it is empty, except with `cleanup` or `expiry`. Without it, a request that
+	// leaves out the table's `max_bytes` or its own `keep_deletions_ms` is refused with INVALID.
 	Unset         *UnsetLimits `protobuf:"bytes,6,opt,name=unset,proto3" json:"unset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10958,10 +10970,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\ffirst_offset\x18\x04 \x01(\x04R\vfirstOffsetB\r\n" +
 	"\v_max_age_msB\f\n" +
 	"\n" +
-	"_max_bytes\"s\n" +
+	"_max_bytes\"\xa2\x01\n" +
 	"\rCleanupChange\x12-\n" +
 	"\acleanup\x18\x01 \x01(\v2\x13.quorate.v1.CleanupR\acleanup\x123\n" +
-	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\"\xf0\x01\n" +
+	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12-\n" +
+	"\x05unset\x18\x03 \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unset\"\xf0\x01\n" +
 	"\tTableInfo\x12\x12\n" +
 	"\x04keys\x18\x01 \x01(\x04R\x04keys\x12\x14\n" +
 	"\x05bytes\x18\x02 \x01(\x04R\x05bytes\x12/\n" +
@@ -11531,91 +11544,92 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	10,  // 142: quorate.v1.Cleanup.policy:type_name -> quorate.v1.CleanupPolicy
 	112, // 143: quorate.v1.CleanupChange.cleanup:type_name -> quorate.v1.Cleanup
 	37,  // 144: quorate.v1.CleanupChange.retention:type_name -> quorate.v1.Retention
-	111, // 145: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
-	89,  // 146: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
-	92,  // 147: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
-	110, // 148: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	89,  // 149: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	92,  // 150: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	110, // 151: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	120, // 152: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
-	1,   // 153: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	31,  // 154: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	111, // 155: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	113, // 156: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	38,  // 157: quorate.v1.SetTableLimitsRequest.unset:type_name -> quorate.v1.UnsetLimits
-	32,  // 158: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	31,  // 159: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	12,  // 160: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	11,  // 161: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	91,  // 162: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	31,  // 163: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	92,  // 164: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	14,  // 165: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	13,  // 166: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	40,  // 167: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	42,  // 168: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	44,  // 169: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	46,  // 170: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	48,  // 171: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	50,  // 172: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	54,  // 173: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	58,  // 174: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	56,  // 175: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	52,  // 176: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	24,  // 177: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	27,  // 178: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	29,  // 179: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	62,  // 180: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	68,  // 181: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	78,  // 182: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	70,  // 183: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	72,  // 184: quorate.v1.LogService.ListCursors:input_type -> quorate.v1.ListCursorsRequest
-	85,  // 185: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	80,  // 186: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	87,  // 187: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	94,  // 188: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	95,  // 189: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	101, // 190: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	102, // 191: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	116, // 192: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	118, // 193: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	123, // 194: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	121, // 195: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	41,  // 196: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	43,  // 197: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	45,  // 198: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	47,  // 199: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	49,  // 200: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	51,  // 201: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	55,  // 202: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	59,  // 203: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	57,  // 204: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	53,  // 205: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	25,  // 206: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	28,  // 207: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	30,  // 208: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	63,  // 209: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	69,  // 210: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	79,  // 211: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	71,  // 212: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	73,  // 213: quorate.v1.LogService.ListCursors:output_type -> quorate.v1.ListCursorsResponse
-	86,  // 214: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	82,  // 215: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	88,  // 216: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	108, // 217: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	99,  // 218: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	108, // 219: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	105, // 220: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	117, // 221: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	119, // 222: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	124, // 223: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	122, // 224: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	196, // [196:225] is the sub-list for method output_type
-	167, // [167:196] is the sub-list for method input_type
-	167, // [167:167] is the sub-list for extension type_name
-	167, // [167:167] is the sub-list for extension extendee
-	0,   // [0:167] is the sub-list for field type_name
+	38,  // 145: quorate.v1.CleanupChange.unset:type_name -> quorate.v1.UnsetLimits
+	111, // 146: quorate.v1.TableInfo.limits:type_name -> quorate.v1.TableLimits
+	89,  // 147: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
+	92,  // 148: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
+	110, // 149: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
+	89,  // 150: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	92,  // 151: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	110, // 152: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	120, // 153: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
+	1,   // 154: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	31,  // 155: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	111, // 156: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	113, // 157: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	38,  // 158: quorate.v1.SetTableLimitsRequest.unset:type_name -> quorate.v1.UnsetLimits
+	32,  // 159: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	31,  // 160: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	12,  // 161: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	11,  // 162: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	91,  // 163: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	31,  // 164: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	92,  // 165: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	14,  // 166: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	13,  // 167: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	40,  // 168: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	42,  // 169: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	44,  // 170: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	46,  // 171: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	48,  // 172: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	50,  // 173: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	54,  // 174: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	58,  // 175: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	56,  // 176: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	52,  // 177: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	24,  // 178: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	27,  // 179: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	29,  // 180: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	62,  // 181: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	68,  // 182: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	78,  // 183: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	70,  // 184: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	72,  // 185: quorate.v1.LogService.ListCursors:input_type -> quorate.v1.ListCursorsRequest
+	85,  // 186: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	80,  // 187: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	87,  // 188: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	94,  // 189: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	95,  // 190: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	101, // 191: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	102, // 192: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	116, // 193: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	118, // 194: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	123, // 195: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	121, // 196: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	41,  // 197: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	43,  // 198: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	45,  // 199: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	47,  // 200: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	49,  // 201: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	51,  // 202: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	55,  // 203: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	59,  // 204: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	57,  // 205: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	53,  // 206: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	25,  // 207: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	28,  // 208: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	30,  // 209: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	63,  // 210: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	69,  // 211: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	79,  // 212: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	71,  // 213: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	73,  // 214: quorate.v1.LogService.ListCursors:output_type -> quorate.v1.ListCursorsResponse
+	86,  // 215: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	82,  // 216: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	88,  // 217: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	108, // 218: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	99,  // 219: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	108, // 220: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	105, // 221: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	117, // 222: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	119, // 223: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	124, // 224: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	122, // 225: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	197, // [197:226] is the sub-list for method output_type
+	168, // [168:197] is the sub-list for method input_type
+	168, // [168:168] is the sub-list for extension type_name
+	168, // [168:168] is the sub-list for extension extendee
+	0,   // [0:168] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }

@@ -27,9 +27,9 @@ fn what_a_link_leaves_behind_is_found_and_fixed() {
         "log create jobs --trim-acknowledged
          log create {jobs}-failed
          log create clicks
-         cursor move jobs kafka:shop --to oldest
-         cursor move clicks kafka:shop --to oldest",
+         cursor move jobs kafka:shop --to oldest",
     );
+    eu.commit_offset("clicks", "shop", 0);
     work(&eu, "jobs", "{jobs}-failed");
     let mut runner = us.mirror("dr", &eu, "jobs");
     run(&us, "cursor move jobs peek --to oldest");

@@ -144,7 +144,7 @@ fn offsets_are_cursors_and_a_fenced_coordinator_recovers_its_groups() {
     let gateway = Gateway::start(&cluster, &[]);
     gateway.connect().create_topic(TOPIC, 1000, &[]);
     assert!(cluster.quorate_with(&["append", TOPIC], b"a\nb\nc\n").status.success());
-    cluster.ok(&["cursor", "move", TOPIC, "kafka:by-hand", "--to", "2"]);
+    cluster.commit_offset(TOPIC, "by-hand", 2);
     let mut unrecorded = Member::new(gateway.connect(), "by-hand");
     assert_eq!(unrecorded.offset(), 2);
     assert_eq!(unrecorded.fetch(7, None).unwrap(), [(0, 2, String::new())]);

@@ -45,6 +45,7 @@ pub fn refused(group: GroupId, outcome: &Outcome, refused: &Refused) -> ApiError
         | Refused::PlacementChanged
         | Refused::RowsNotReady(_)
         | Refused::PackedForTable(_) => ErrorKind::Unavailable,
+        Refused::RevivesRows(_) => ErrorKind::Conflict,
         Refused::LogNotFound(_) => ErrorKind::LogNotFound,
         Refused::LogExists(_) => ErrorKind::LogExists,
         Refused::LogRecreated { .. } => ErrorKind::LogRecreated,

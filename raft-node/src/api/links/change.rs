@@ -57,6 +57,9 @@ fn link_change(
             Change::Promote(term) => LinkChange::Promote { term },
             Change::Rejoined(term) => LinkChange::Rejoined { term },
             Change::SetLimits(new) => LinkChange::SetLimits(limits(new)),
+            Change::ChangeLimits(wire::LinkLimitsChange { max_loss_ms, max_age_ms }) => {
+                LinkChange::ChangeLimits { max_loss_ms, max_age_ms }
+            }
             Change::Confirm(cut) => LinkChange::Confirm {
                 index: LogIndex(cut.log_index),
                 at: Moment { clock: TimestampMs(cut.clock_ms), led_ms: cut.led_ms },

@@ -79,7 +79,7 @@ async fn a_log_that_becomes_a_table_stores_plain_batches_and_filters_its_packed_
         unset: None,
         name: LOG.into(),
         limits: Some(Default::default()),
-        cleanup: Some(CleanupChange { cleanup, retention: None }),
+        cleanup: Some(CleanupChange { cleanup, retention: None, unset: None }),
         incarnation: None,
     };
     logs.set_table_limits(change).await.expect("a table");

@@ -29,7 +29,7 @@ pub struct Cleanup {
 }
 
 impl Policy {
-    pub(super) fn encode(self, out: &mut impl Output) {
+    pub(crate) fn encode(self, out: &mut impl Output) {
         match self {
             Self::Compact => out.push(1),
             Self::CompactAndDelete { max_age_ms, max_bytes } => {
@@ -41,7 +41,7 @@ impl Policy {
         }
     }
 
-    pub(super) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
+    pub(crate) fn read(input: &mut Input<'_>) -> Result<Self, Malformed> {
         Ok(match input.u8()? {
             1 => Self::Compact,
             2 => Self::CompactAndDelete { max_age_ms: input.option()?, max_bytes: input.option()? },

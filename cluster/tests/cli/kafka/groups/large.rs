@@ -26,7 +26,7 @@ fn tools_find_a_restored_offset_after_ten_thousand_other_logs() {
     Runtime::new().unwrap().block_on(creations.try_collect::<()>()).unwrap();
     cluster.ok(&["log", "create", TOPIC]);
     assert!(cluster.quorate_with(&["append", TOPIC], b"a\nb\nc\n").status.success());
-    cluster.ok(&["cursor", "move", TOPIC, "kafka:restored", "--to", "2"]);
+    cluster.commit_offset(TOPIC, "restored", 2);
 
     let gateway = Gateway::start(&cluster, &[]);
     let mut tool = Member::new(gateway.connect(), "restored");
