@@ -1,5 +1,7 @@
 //! Compiles the .proto files with protox (pure Rust), so that no protoc is needed.
 
+#[path = "build_rpcs.rs"]
+mod rpcs;
 #[path = "build_shapes.rs"]
 mod shapes;
 
@@ -25,6 +27,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // For gRPC reflection.
     fs::write(out.join("descriptor.bin"), descriptors.encode_to_vec())?;
     fs::write(out.join("shapes.rs"), shapes::generate(&descriptors))?;
+    fs::write(out.join("rpcs.rs"), rpcs::generate(&descriptors))?;
     tonic_prost_build::configure()
         // `bytes` fields become reference-counted slices of the received message, without a copy.
         .bytes(".")

@@ -34,7 +34,8 @@ fn collect<'a>(scope: &str, declared: &'a [DescriptorProto], messages: &mut Mess
     }
 }
 
-fn rust_type(message: &str) -> String {
+/// The path of a message's type.
+pub fn rust_type(message: &str) -> String {
     message.replacen(".quorate", "crate", 1).replace('.', "::")
 }
 

@@ -4,7 +4,7 @@
 use std::{collections::VecDeque, sync::Arc, time::Instant};
 
 use futures::StreamExt;
-use quorate_client::{Answers, Consistency, Error, GrpcTransport, Transport};
+use quorate_client::{Answers, Consistency, Error, Transport};
 use quorate_kit::exit::Failure;
 use quorate_proto::v1::{
     AppendStreamRequest, AppendStreamResponse, append_stream_response::Result as Answer,
@@ -21,9 +21,9 @@ use super::{
 ///
 /// # Errors
 /// The global options are invalid.
-pub fn transports(plan: &Plan) -> Result<Vec<Arc<GrpcTransport>>, Failure> {
+pub fn transports(plan: &Plan) -> Result<Vec<Arc<dyn Transport>>, Failure> {
     let client = plan.client.clone().connect_timeout(plan.timeout);
-    (0..plan.connections).map(|_| Ok(Arc::new(client.build_transport()?))).collect()
+    (0..plan.connections).map(|_| Ok(client.build_transport()?)).collect()
 }
 
 /// Keeps `in_flight` appends unanswered until the end of the run.
@@ -34,13 +34,13 @@ pub async fn pipelined(
     run: Arc<Run>,
     id: usize,
     mut appender: Appender,
-    transport: Arc<GrpcTransport>,
+    transport: Arc<dyn Transport>,
     in_flight: usize,
 ) -> Result<(), Failure> {
     let mut in_a_row = 0;
     // Opens a new stream whenever one breaks.
     while let Some(first) = run.admit() {
-        let failure = match Stream::open(&appender, &transport).await {
+        let failure = match Stream::open(&appender, &*transport).await {
             Ok(mut stream) => {
                 match stream.work(&run, id, &mut appender, first, in_flight, &mut in_a_row).await {
                     Ok(()) => return Ok(()),
@@ -63,14 +63,14 @@ struct Stream {
 
 impl Stream {
     /// Opens a stream to the log's leader.
-    async fn open(appender: &Appender, transport: &GrpcTransport) -> Result<Self, Failure> {
+    async fn open(appender: &Appender, transport: &dyn Transport) -> Result<Self, Failure> {
         let linearizable = Consistency::linearizable();
         let (_, header) = appender.client.describe_log(&appender.log, &linearizable).await?;
         let leader = header.leader.ok_or_else(|| Failure::refused("the log has no leader"))?;
         let endpoint = appender.client.node_at(&leader.address)?;
         // `unanswered` limits how many requests are in it.
         let (requests, queue) = mpsc::unbounded_channel();
-        let answers = transport.append_stream(&endpoint, queue, appender.client.timeout()).await?;
+        let answers = transport.duplex(&endpoint, queue, appender.client.timeout()).await?;
         Ok(Self { requests, answers, unanswered: VecDeque::new() })
     }
 
@@ -111,7 +111,7 @@ impl Stream {
     fn send(&mut self, appender: &mut Appender, ticket: Ticket) -> Result<(), Failure> {
         let started = Instant::now();
         let (append, work) = appender.request()?;
-        let request = AppendStreamRequest { tag: 0, append: Some(append) };
+        let request = AppendStreamRequest { tag: 0, append: Some(append), redirect: false };
         self.requests.send(request).map_err(|_| Failure::unknown("the stream broke"))?;
         self.unanswered.push_back((ticket, started, work));
         Ok(())

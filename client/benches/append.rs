@@ -21,8 +21,11 @@ use std::{
 
 use bytes::Bytes;
 use futures::StreamExt;
-use quorate_client::{Answers, Client, Endpoint, Error, Requests, Transport};
-use quorate_proto::v1 as wire;
+use quorate_client::{Answers, Client, Endpoint, Error, Transport};
+use quorate_proto::{
+    rpc::{AnyAnswer, AnyRequest, Requests},
+    v1 as wire,
+};
 
 /// The system's allocator, with counters.
 struct Counting;
@@ -65,41 +68,48 @@ fn records(batch: &Bytes) -> u64 {
 
 #[tonic::async_trait]
 impl Transport for EagerLeader {
-    async fn describe_log(
+    async fn call_any(
         &self,
         _: &Endpoint,
-        _: wire::DescribeLogRequest,
+        request: AnyRequest,
         _: Duration,
-    ) -> Result<wire::DescribeLogResponse, Error> {
+    ) -> Result<AnyAnswer, Error> {
+        if !matches!(request, AnyRequest::DescribeLog(_)) {
+            return Err(Error::from_status(&tonic::Status::unimplemented("only appends"), false));
+        }
         let log = Some(wire::LogInfo { incarnation: 1, ..Default::default() });
-        Ok(wire::DescribeLogResponse { log, header: Some(wire::ReadHeader::default()) })
+        Ok(wire::DescribeLogResponse { log, header: Some(wire::ReadHeader::default()) }.into())
     }
 
-    async fn append_stream(
+    async fn stream_any(
         &self,
         _: &Endpoint,
         requests: Requests,
         _: Duration,
-    ) -> Result<Answers<wire::AppendStreamResponse>, Error> {
+    ) -> Result<Answers<AnyAnswer>, Error> {
         self.streams.fetch_add(1, Ordering::Relaxed);
-        let requests = tokio_stream::wrappers::UnboundedReceiverStream::new(requests);
-        Ok(requests
-            .scan(0, |next, request| {
-                let batch = request.append.and_then(|a| a.part).map(|part| part.batch);
-                let first_offset = *next;
-                *next += records(&batch.unwrap_or_default());
-                let part = wire::AppendedPart {
-                    first_offset,
-                    next_offset: *next,
-                    incarnation: 1,
-                    ..Default::default()
-                };
-                let ok = wire::AppendResponse { part: Some(part), ..Default::default() };
-                let result = Some(wire::append_stream_response::Result::Ok(ok));
-                BATCHES.fetch_add(1, Ordering::Relaxed);
-                async move { Some(Ok(wire::AppendStreamResponse { tag: request.tag, result })) }
-            })
-            .boxed())
+        Ok(
+            requests
+                .scan(0, |next, request| {
+                    let AnyRequest::AppendStream(request) = request else { panic!("another RPC") };
+                    let batch = request.append.and_then(|a| a.part).map(|part| part.batch);
+                    let first_offset = *next;
+                    *next += records(&batch.unwrap_or_default());
+                    let part = wire::AppendedPart {
+                        first_offset,
+                        next_offset: *next,
+                        incarnation: 1,
+                        ..Default::default()
+                    };
+                    let ok = wire::AppendResponse { part: Some(part), ..Default::default() };
+                    let result = Some(wire::append_stream_response::Result::Ok(ok));
+                    BATCHES.fetch_add(1, Ordering::Relaxed);
+                    async move {
+                        Some(Ok(wire::AppendStreamResponse { tag: request.tag, result }.into()))
+                    }
+                })
+                .boxed(),
+        )
     }
 }
 

@@ -78,8 +78,11 @@ func (c *connections) reach(ctx context.Context, to endpoint, write bool) (*conn
 	shown, err := c.security.show(to)
 	if err == nil {
 		var node *connection
-		if node, err = c.connect(ctx, to); err == nil {
+		if node, err = c.connect(ctx, to); err != nil {
+			c.guard.balancer.missed(to)
+		} else {
 			shown.mark = c.guard.markFor(to)
+			shown.wantsRedirects = !c.guard.balancer.needsForwarding()
 			if err = node.checkLevel(ctx, to, shown); err == nil || err.fromNode && !write {
 				return node, shown, nil
 			}

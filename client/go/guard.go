@@ -26,6 +26,7 @@ const (
 type guard struct {
 	client     *core
 	configured map[endpoint]bool
+	balancer   balancer
 
 	mu        sync.Mutex
 	mark      string
@@ -34,6 +35,7 @@ type guard struct {
 
 func newGuard(client *core, configured []endpoint) *guard {
 	g := &guard{client: client, configured: map[endpoint]bool{}}
+	g.balancer.guard = g
 	for _, one := range configured {
 		g.configured[one] = true
 	}

@@ -115,6 +115,7 @@ func (o markObserver) answered(ctx context.Context, header, trailer metadata.MD,
 	if found.other {
 		return statusError{wrongCluster(sent, found.mark), status.Convert(failure)}
 	}
+	o.guard.balancer.answered(o.node, header[forwardedHeader])
 	return failure
 }
 

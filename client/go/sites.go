@@ -148,6 +148,7 @@ func (c *Client) steer(call call, to *endpoint) *Error {
 	if to.hostPort == "" || err == nil && site != to.site {
 		*to = c.firstChoice(site, call)
 	}
+	*to = c.siteOf(*to).connections.guard.balancer.reachable(*to)
 	return err
 }
 

@@ -84,7 +84,8 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 		return shown.checkRefusal(fromStatus(failure, true, s.to))
 	}
 	packer := packer{disabled: c.siteOf(s.to).connections.disablePacking}
-	if !c.spawn(func() { s.send(ctx, stream, packer) }) {
+	balancer := &c.siteOf(s.to).connections.guard.balancer
+	if !c.spawn(func() { s.send(ctx, stream, packer, balancer) }) {
 		return closedError()
 	}
 	for {
@@ -109,7 +110,7 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 	}
 }
 
-func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStreamClient, packer packer) {
+func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStreamClient, packer packer, balancer *balancer) {
 	for {
 		select {
 		case request, more := <-s.requests:
@@ -118,6 +119,7 @@ func (s *appendStream) send(ctx context.Context, stream pb.LogService_AppendStre
 				_ = stream.CloseSend()
 				return
 			}
+			request.stream.Redirect = !balancer.needsForwarding()
 			if stream.SendMsg(packer.forStream(request)) != nil {
 				return
 			}

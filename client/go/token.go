@@ -93,6 +93,8 @@ type shown struct {
 	file  *tokenFile
 	// The mark of the cluster that the call is meant for.
 	mark string
+	// A node that doesn't lead refuses the call, instead of forwarding it.
+	wantsRedirects bool
 }
 
 // The credentials to send with a call to a node. Fails if others could read the token on the way.
@@ -112,6 +114,9 @@ func (s *security) show(to endpoint) (shown, *Error) {
 func (s shown) onto(ctx context.Context) context.Context {
 	if s.mark != "" {
 		ctx = metadata.AppendToOutgoingContext(ctx, markHeader, s.mark)
+	}
+	if s.wantsRedirects {
+		ctx = metadata.AppendToOutgoingContext(ctx, redirectHeader, "true")
 	}
 	if s.token == "" {
 		return ctx

@@ -130,7 +130,7 @@ impl Client {
         let any_node = Consistency::eventual();
         let asked =
             self.call(Call::read("WhoAmI", "", &any_node), |transport, to, timeout| async move {
-                transport.who_am_i(&to, wire::WhoAmIRequest {}, timeout).await
+                transport.call(&to, wire::WhoAmIRequest {}, timeout).await
             });
         Ok(asked.await?.0)
     }
@@ -145,8 +145,7 @@ impl Admin {
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) if no rule allows it
     pub async fn access(&self, name: Option<&str>) -> Result<GetAccessResponse> {
         let request = wire::GetAccessRequest { name: name.unwrap_or_default().to_owned() };
-        let (transport, to, timeout) = self.parts();
-        transport.get_access(to, request, timeout).await
+        self.call(request).await
     }
 
     /// Adds, replaces and removes principals, in one step. Returns when all groups have the change and
@@ -161,8 +160,7 @@ impl Admin {
         &self,
         request: ChangeAccessRequest,
     ) -> Result<ChangeAccessResponse> {
-        let (transport, to, timeout) = self.parts();
-        transport.change_access(to, request, timeout).await
+        self.call(request).await
     }
 
     /// Returns whether the principal `name` may do `action`, and the rule that allows it. `log`:
@@ -181,7 +179,6 @@ impl Admin {
             action: action.to_owned(),
             log: log.unwrap_or_default().to_owned(),
         };
-        let (transport, to, timeout) = self.parts();
-        transport.explain_access(to, request, timeout).await
+        self.call(request).await
     }
 }

@@ -7,6 +7,7 @@ pub use quorate_proto::admin::v1::{
     BatchDigest, DigestAtResponse, DiskStatus, GroupStatus, LogDigest, MarkDigestResponse, Member,
     Members, PlanSplitsResponse, PlannedSplit, ReplicaProgress, StatusResponse,
 };
+use quorate_proto::rpc::Unary;
 
 use crate::{
     client::Client,
@@ -44,17 +45,6 @@ impl Client {
     }
 }
 
-macro_rules! call {
-    ($admin:ident . $rpc:ident ( $request:expr )) => {
-        $admin
-            .client
-            .shared
-            .transport_to(&$admin.endpoint)
-            .$rpc(&$admin.endpoint, $request, $admin.client.timeout())
-            .await
-    };
-}
-
 fn drain_request(time: Duration, force: bool) -> wire::DrainRequest {
     let for_ms = u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
     wire::DrainRequest { for_ms, end: time.is_zero(), force }
@@ -62,8 +52,13 @@ fn drain_request(time: Duration, force: bool) -> wire::DrainRequest {
 
 impl Admin {
     /// What each call needs.
-    pub(crate) fn parts(&self) -> (&dyn Transport, &Endpoint, Duration) {
+    fn parts(&self) -> (&dyn Transport, &Endpoint, Duration) {
         (&**self.client.shared.transport_to(&self.endpoint), &self.endpoint, self.client.timeout())
+    }
+
+    pub(crate) async fn call<Q: Unary>(&self, request: Q) -> Result<Q::Answer> {
+        let (transport, to, timeout) = self.parts();
+        transport.call(to, request, timeout).await
     }
 
     /// Returns the node's address.
@@ -78,7 +73,7 @@ impl Admin {
     /// # Errors
     /// The node can't be reached.
     pub async fn status(&self) -> Result<StatusResponse> {
-        call!(self.status(wire::StatusRequest {}))
+        self.call(wire::StatusRequest {}).await
     }
 
     /// Hands the leadership of `group` to the voter `to`, or to one that the leader chooses (`None`).
@@ -91,7 +86,7 @@ impl Admin {
     ///   take over
     pub async fn transfer_leader(&self, group: u32, to: Option<u64>) -> Result<Option<Leader>> {
         let request = wire::TransferLeaderRequest { group, to: to.unwrap_or(0) };
-        let answer = call!(self.transfer_leader(request))?;
+        let answer = self.call(request).await?;
         Ok(answer.leader.and_then(Leader::from_wire))
     }
 
@@ -102,7 +97,7 @@ impl Admin {
     /// - [`Conflict`](crate::ErrorKind::Conflict) while another voter does not answer, unless `force` is set
     /// - [`Deadline`](crate::ErrorKind::Deadline) if appends are still in flight; the node stays drained
     pub async fn drain(&self, time: Duration, force: bool) -> Result<()> {
-        call!(self.drain(drain_request(time, force)))?;
+        self.call(drain_request(time, force)).await?;
         Ok(())
     }
 
@@ -112,7 +107,7 @@ impl Admin {
     /// The same as [`Self::drain`].
     pub async fn drain_member(&self, node: u64, time: Duration, force: bool) -> Result<()> {
         let drain = Some(drain_request(time, force));
-        call!(self.drain_member(wire::DrainMemberRequest { node_id: node, drain }))?;
+        self.call(wire::DrainMemberRequest { node_id: node, drain }).await?;
         Ok(())
     }
 
@@ -125,7 +120,7 @@ impl Admin {
     /// - [`Invalid`](crate::ErrorKind::Invalid) if a zone name is invalid
     pub async fn prefer_leaders(&self, zones: &[String]) -> Result<Members> {
         let request = wire::PreferLeadersRequest { zones: zones.to_vec() };
-        Ok(call!(self.prefer_leaders(request))?.members.unwrap_or_default())
+        Ok(self.call(request).await?.members.unwrap_or_default())
     }
 
     /// Adds the node with the id `node` to `group` as a learner: it receives everything, but has no
@@ -152,7 +147,7 @@ impl Admin {
             peer_address: peer.to_owned(),
             client_address: client.to_owned(),
         };
-        Ok(call!(self.add_learner(request))?.members.unwrap_or_default())
+        Ok(self.call(request).await?.members.unwrap_or_default())
     }
 
     /// Gives the learners in `promote` a vote and removes the members in `remove` from `group`, in
@@ -181,7 +176,7 @@ impl Admin {
             remove: remove.to_vec(),
             if_log_index,
         };
-        Ok(call!(self.change_members(request))?.members.unwrap_or_default())
+        Ok(self.call(request).await?.members.unwrap_or_default())
     }
 
     /// Adds, removes or replaces nodes in all groups. It returns the members of group 0 as soon as
@@ -194,7 +189,7 @@ impl Admin {
     /// - [`Conflict`](crate::ErrorKind::Conflict) with placement, if too few nodes would be left, a
     ///   member would become a read replica, or a goal is withdrawn
     pub async fn set_member_goals(&self, request: wire::SetMemberGoalsRequest) -> Result<Members> {
-        Ok(call!(self.set_member_goals(request))?.members.unwrap_or_default())
+        Ok(self.call(request).await?.members.unwrap_or_default())
     }
 
     /// Reports the nodes that are still being added or removed, and what each waits for.
@@ -203,7 +198,7 @@ impl Admin {
     /// - [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0
     /// - [`Conflict`](crate::ErrorKind::Conflict) with placement; use [`Self::placement`]
     pub async fn member_goals(&self) -> Result<wire::GetMemberGoalsResponse> {
-        call!(self.get_member_goals(wire::GetMemberGoalsRequest {}))
+        self.call(wire::GetMemberGoalsRequest {}).await
     }
 
     /// Raises the format level of `group` to the highest that every member supports, and returns
@@ -214,7 +209,7 @@ impl Admin {
     /// - [`Unsupported`](crate::ErrorKind::Unsupported) if a member runs an older release; the
     ///   message names it
     pub async fn raise_level(&self, group: u32) -> Result<u32> {
-        Ok(call!(self.raise_level(wire::RaiseLevelRequest { group }))?.level)
+        Ok(self.call(wire::RaiseLevelRequest { group }).await?.level)
     }
 
     /// Lets the clock of `group` jump by more than 35 days, to the time on which the nodes agree. That
@@ -229,7 +224,7 @@ impl Admin {
         group: u32,
         time_ms: Option<u64>,
     ) -> Result<wire::AcceptTimeResponse> {
-        call!(self.accept_time(wire::AcceptTimeRequest { group, time_ms }))
+        self.call(wire::AcceptTimeRequest { group, time_ms }).await
     }
 
     /// Replaces one batch that has no intact copy by placeholders, and returns the offset after it.
@@ -239,7 +234,7 @@ impl Admin {
     /// - [`Conflict`](crate::ErrorKind::Conflict) if a replica or the archive has an intact copy
     /// - [`Unavailable`](crate::ErrorKind::Unavailable) while one may have
     pub async fn give_up_records(&self, request: wire::GiveUpRecordsRequest) -> Result<u64> {
-        Ok(call!(self.give_up_records(request))?.next_offset)
+        Ok(self.call(request).await?.next_offset)
     }
 
     /// Reports what is left of a group without a majority. With a decision, it forks that group.
@@ -251,7 +246,7 @@ impl Admin {
         &self,
         request: wire::RestoreGroupRequest,
     ) -> Result<wire::RestoreGroupResponse> {
-        call!(self.restore_group(request))
+        self.call(request).await
     }
 
     /// Reports where the replicas are, and each move. Without placement, the answer has no map.
@@ -259,7 +254,7 @@ impl Admin {
     /// # Errors
     /// [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead group 0.
     pub async fn placement(&self) -> Result<wire::GetPlacementResponse> {
-        call!(self.get_placement(wire::GetPlacementRequest {}))
+        self.call(wire::GetPlacementRequest {}).await
     }
 
     /// Records a change of the placement, and returns the new map. The moves follow in the background.
@@ -271,8 +266,7 @@ impl Admin {
         &self,
         change: crate::placement::Change,
     ) -> Result<wire::PlacementMap> {
-        let answer =
-            call!(self.change_placement(wire::ChangePlacementRequest { change: Some(change) }))?;
+        let answer = self.call(wire::ChangePlacementRequest { change: Some(change) }).await?;
         Ok(answer.map.unwrap_or_default())
     }
 
@@ -287,7 +281,7 @@ impl Admin {
         groups: Option<u32>,
         force: bool,
     ) -> Result<PlanSplitsResponse> {
-        call!(self.plan_splits(wire::PlanSplitsRequest { groups: groups.unwrap_or(0), force }))
+        self.call(wire::PlanSplitsRequest { groups: groups.unwrap_or(0), force }).await
     }
 
     /// Makes the split that adds `new_group`, unless it was made already. A split can't be undone.
@@ -298,7 +292,7 @@ impl Admin {
     /// - [`Conflict`](crate::ErrorKind::Conflict) if the plan has an obstacle
     /// - [`Unavailable`](crate::ErrorKind::Unavailable) while a member does not answer
     pub async fn split_group(&self, new_group: u32, force: bool) -> Result<()> {
-        call!(self.split_group(wire::SplitGroupRequest { new_group, force })).map(drop)
+        self.call(wire::SplitGroupRequest { new_group, force }).await.map(drop)
     }
 
     /// Builds a snapshot of `group` on this node and returns its log index.
@@ -306,7 +300,7 @@ impl Admin {
     /// # Errors
     /// The snapshot could not be built, or not in time.
     pub async fn trigger_snapshot(&self, group: u32) -> Result<u64> {
-        Ok(call!(self.trigger_snapshot(wire::TriggerSnapshotRequest { group }))?.snapshot_index)
+        Ok(self.call(wire::TriggerSnapshotRequest { group }).await?.snapshot_index)
     }
 
     /// Replicates a marker. Every replica of `group` records the digest of its state when it
@@ -316,7 +310,7 @@ impl Admin {
     /// # Errors
     /// [`NotLeader`](crate::ErrorKind::NotLeader) if this node does not lead the group.
     pub async fn mark_digest(&self, group: u32) -> Result<MarkDigestResponse> {
-        call!(self.mark_digest(wire::MarkDigestRequest { group }))
+        self.call(wire::MarkDigestRequest { group }).await
     }
 
     /// Returns the digest that this node recorded at a marker ([`MarkDigestResponse::log_index`]).
@@ -327,7 +321,7 @@ impl Admin {
     /// - [`Invalid`](crate::ErrorKind::Invalid) if there was no marker at this index, or if it is
     ///   too old
     pub async fn digest_at(&self, group: u32, log_index: u64) -> Result<DigestAtResponse> {
-        call!(self.digest_at(wire::DigestAtRequest { group, log_index }))
+        self.call(wire::DigestAtRequest { group, log_index }).await
     }
 
     /// Reads batches of a log back from this node's disk and returns their checksums: all batches
@@ -344,12 +338,9 @@ impl Admin {
         from_offset: u64,
         to_offset: u64,
     ) -> Result<Answers<wire::BatchDigestsResponse>> {
-        call!(self.batch_digests(wire::BatchDigestsRequest {
-            group,
-            log: log.to_owned(),
-            incarnation,
-            from_offset,
-            to_offset,
-        }))
+        let log = log.to_owned();
+        let request = wire::BatchDigestsRequest { group, log, incarnation, from_offset, to_offset };
+        let (transport, to, timeout) = self.parts();
+        transport.stream(to, request, timeout).await
     }
 }

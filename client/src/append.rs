@@ -237,7 +237,7 @@ impl Client {
                 .call(call, |transport, to, timeout| {
                     copies.fetch_add(1, Ordering::Relaxed);
                     let request = request.clone();
-                    async move { transport.append(&to, request, timeout).await }
+                    async move { transport.call(&to, request, timeout).await }
                 })
                 .await?;
             self.confirm(log, &endpoint, answer.stamp.as_ref());
@@ -309,9 +309,7 @@ impl Client {
             let (answer, endpoint) = self
                 .call(call, |transport, to, timeout| {
                     let request = request.clone();
-                    async move {
-                        count_copy(copies, transport.append_multi(&to, request, timeout).await)
-                    }
+                    async move { count_copy(copies, transport.call(&to, request, timeout).await) }
                 })
                 .await?;
             self.confirm(&log, &endpoint, answer.stamp.as_ref());

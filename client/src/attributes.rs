@@ -5,11 +5,9 @@ use std::collections::BTreeMap;
 use quorate_proto::v1 as wire;
 
 use crate::{
-    call::{Call, rpc},
     client::Client,
     errors::Result,
     logs::{CreatedLog, LogInfo, LogOptions, present},
-    retry::Safety,
 };
 
 /// Values by name. The cluster doesn't interpret them. A log has at most 256, with 8 KiB of names
@@ -70,8 +68,7 @@ impl Client {
             incarnation,
             expected_version,
         };
-        let call = Call::write("SetAttributes", name, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(set_attributes, request)).await?;
+        let (answer, endpoint) = self.call_leader(name, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         present(answer.log, "log")
     }

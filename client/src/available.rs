@@ -1,7 +1,5 @@
 //! Listing logs while some groups are unavailable.
 
-use std::time::Duration;
-
 use futures::future::BoxFuture;
 use quorate_proto::v1 as wire;
 
@@ -12,7 +10,6 @@ use crate::{
     listing::{ListRequest, Token},
     logs::{LogInfo, ReadHeader},
     sites::Page,
-    transport::{Endpoint, Transport},
 };
 
 /// The size of a page unless the request asks for less.
@@ -114,10 +111,6 @@ impl Client {
 }
 
 impl ListRequest for wire::ListLogsRequest {
-    type Answer = wire::ListLogsResponse;
-
-    const RPC: &'static str = "ListLogs";
-
     fn prefix(&self) -> &str {
         &self.prefix
     }
@@ -132,15 +125,6 @@ impl ListRequest for wire::ListLogsRequest {
 
     fn missing_groups(answer: &Self::Answer) -> &[u32] {
         &answer.missing_groups
-    }
-
-    fn send<'a>(
-        self,
-        transport: &'a dyn Transport,
-        to: &'a Endpoint,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Self::Answer>> {
-        transport.list_logs(to, self, timeout)
     }
 
     fn retain(answer: &mut Self::Answer, is_written_there: &mut dyn FnMut(&str) -> bool) {

@@ -177,7 +177,7 @@ async fn survey(transport: &dyn Transport, routing: &Routing) -> Option<Outage> 
         ..Default::default()
     };
     let nodes = routing.endpoints();
-    let ask = |node| transport.list_logs(node, request.clone(), SURVEY_TIMEOUT);
+    let ask = |node| transport.call(node, request.clone(), SURVEY_TIMEOUT);
     let mut answers: FuturesUnordered<_> = nodes.iter().map(ask).collect();
     let mut outage: Option<Outage> = None;
     while let Some(answer) = answers.next().await {

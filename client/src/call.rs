@@ -7,6 +7,7 @@
 use std::{any::Any, sync::Arc, time::Duration};
 
 use futures::future::BoxFuture;
+use quorate_proto::rpc::{Idempotency, Rpc, Unary};
 
 use crate::{
     append::AckLevel,
@@ -51,21 +52,20 @@ impl<'a> Call<'a> {
         Self { rpc, log, safety, requested: None, producer: false }
     }
 
+    /// A call to the leader of `log`. It is repeated if the schema allows that.
+    pub(crate) fn to_leader<Q: Rpc>(log: &'a str) -> Self {
+        let method = Q::method();
+        let safety = match method.idempotency {
+            Idempotency::NoSideEffects | Idempotency::Idempotent => Safety::Repeatable,
+            Idempotency::Unknown => Safety::Once,
+        };
+        Self::write(method.name, log, safety)
+    }
+
     pub(crate) fn read(rpc: &'static str, log: &'a str, requested: &'a Consistency) -> Self {
         Self { rpc, log, safety: Safety::Repeatable, requested: Some(requested), producer: false }
     }
 }
-
-/// The attempt for [`Client::call`] that passes a copy of `request` to this method of the transport.
-macro_rules! rpc {
-    ($method:ident, $request:ident) => {
-        |transport, to, timeout| {
-            let request = $request.clone();
-            async move { transport.$method(&to, request, timeout).await }
-        }
-    };
-}
-pub(crate) use rpc;
 
 /// Counts as a read in flight at a replica until it is dropped.
 pub(crate) struct Load {
@@ -91,15 +91,47 @@ impl Drop for Load {
 }
 
 /// The answer to any call.
-type AnyAnswer = Box<dyn Any + Send>;
+type BoxedAnswer = Box<dyn Any + Send>;
 
 /// Makes one attempt of any call.
-type AnyAttempt<'a> = dyn Fn(Arc<dyn Transport>, Endpoint, Duration) -> BoxFuture<'a, Result<AnyAnswer>>
+type AnyAttempt<'a> = dyn Fn(Arc<dyn Transport>, Endpoint, Duration) -> BoxFuture<'a, Result<BoxedAnswer>>
     + Send
     + Sync
     + 'a;
 
 impl Client {
+    /// Sends a request to the leader of `log`.
+    pub(crate) async fn call_leader<Q: Unary>(
+        &self,
+        log: &str,
+        request: &Q,
+    ) -> Result<(Q::Answer, Endpoint)> {
+        self.send(Call::to_leader::<Q>(log), request).await
+    }
+
+    /// Sends a request to a replica of `log` that can meet `requested`.
+    pub(crate) async fn call_replica<Q: Unary>(
+        &self,
+        log: &str,
+        requested: &Consistency,
+        request: &Q,
+    ) -> Result<(Q::Answer, Endpoint)> {
+        self.send(Call::read(Q::method().name, log, requested), request).await
+    }
+
+    /// [`Self::call`] with a copy of `request` in each attempt.
+    pub(crate) async fn send<Q: Unary>(
+        &self,
+        call: Call<'_>,
+        request: &Q,
+    ) -> Result<(Q::Answer, Endpoint)> {
+        let attempt = |transport: Arc<dyn Transport>, to: Endpoint, timeout: Duration| {
+            let request = request.clone();
+            async move { transport.call(&to, request, timeout).await }
+        };
+        self.call(call, attempt).await
+    }
+
     /// Repeats `attempt` until it succeeds, until its error is final, or until the time is up.
     /// Returns the answer and the node that sent it.
     pub(crate) async fn call<T, F, Fut>(&self, call: Call<'_>, attempt: F) -> Result<(T, Endpoint)>
@@ -108,9 +140,9 @@ impl Client {
         Fut: Future<Output = Result<T>> + Send,
         T: Send + 'static,
     {
-        let attempt = |transport, to, timeout| -> BoxFuture<'_, Result<AnyAnswer>> {
+        let attempt = |transport, to, timeout| -> BoxFuture<'_, Result<BoxedAnswer>> {
             let answer = attempt(transport, to, timeout);
-            Box::pin(async move { Ok(Box::new(answer.await?) as AnyAnswer) })
+            Box::pin(async move { Ok(Box::new(answer.await?) as BoxedAnswer) })
         };
         let (answer, endpoint) = self.call_any(call, &attempt).await?;
         Ok((*answer.downcast().expect("the answer comes from `attempt`"), endpoint))
@@ -121,7 +153,7 @@ impl Client {
         &'a self,
         call: Call<'a>,
         attempt: &'a AnyAttempt<'b>,
-    ) -> BoxFuture<'a, Result<(AnyAnswer, Endpoint)>> {
+    ) -> BoxFuture<'a, Result<(BoxedAnswer, Endpoint)>> {
         Box::pin(self.call_unboxed(call, attempt))
     }
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use quorate_proto::v1 as wire;
 
-use crate::{call::Call, client::Client, errors::Result, position::Position, retry::Safety};
+use crate::{client::Client, errors::Result, position::Position};
 
 /// Only cursors whose names begin with this can be committed. The permission `read` is enough to
 /// commit and to delete those that no other principal owns.
@@ -77,8 +77,7 @@ impl Client {
             decided,
             owner: commit.owner.clone(),
         };
-        let call = Call::write("CommitCursor", log, Safety::Repeatable);
-        let (answer, endpoint) = self.send_commit(call, request).await?;
+        let (answer, endpoint) = self.send_commit(log, request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         Ok(Position::from_bytes(answer.position))
     }

@@ -4,13 +4,8 @@
 use quorate_proto::v1 as wire;
 
 use crate::{
-    append::Appended,
-    batch::Batch,
-    call::{Call, rpc},
-    client::Client,
-    errors::Result,
-    position::ProducerId,
-    retry::Safety,
+    append::Appended, batch::Batch, call::Call, client::Client, errors::Result,
+    position::ProducerId, retry::Safety,
 };
 
 /// Identifies a batch of a producer that counts records.
@@ -43,7 +38,7 @@ impl Client {
     ) -> Result<Appended> {
         let request = self.counting_request(log, batch, options);
         let call = Call { producer: true, ..Call::write("Append", log, Safety::Repeatable) };
-        let (answer, endpoint) = self.call(call, rpc!(append, request)).await?;
+        let (answer, endpoint) = self.send(call, &request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         Appended::from_wire(answer)
     }

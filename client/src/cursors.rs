@@ -12,11 +12,9 @@ pub use quorate_proto::v1::{CursorClaim, CursorInfo, CursorJobs};
 
 use crate::{
     append::{AppendPart, Appended, Receipt},
-    call::{Call, rpc},
     client::Client,
     errors::{Error, Result},
     position::Position,
-    retry::Safety,
 };
 
 /// How a cursor's records are delivered to workers.
@@ -319,8 +317,7 @@ impl Client {
             max_deliveries,
             compacted,
         };
-        let call = Call::write("Claim", log, Safety::Repeatable);
-        let (answer, endpoint) = self.send_claim(call, request).await?;
+        let (answer, endpoint) = self.send_claim(log, request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         let handed = answer.handed.iter().map(|span| Handed {
             from_offset: span.from_offset,
@@ -391,8 +388,7 @@ impl Client {
     pub(crate) async fn send_acknowledgement(&self, sent: wire::Acknowledgement) -> Result<u64> {
         let log = &sent.log.clone();
         let request = wire::AcknowledgeRequest { acknowledgement: Some(sent) };
-        let call = Call::write("Acknowledge", log, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(acknowledge, request)).await?;
+        let (answer, endpoint) = self.call_leader(log, &request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         Ok(answer.cursor_offset)
     }

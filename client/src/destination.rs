@@ -59,8 +59,16 @@ impl Client {
     pub(crate) fn first_choice(&self, routing: &Routing, call: &Call<'_>) -> Endpoint {
         match call.requested {
             Some(requested) => self.reader(routing, call.log, requested, None),
-            None => self.pinned().cloned().unwrap_or_else(|| routing.writer(call.log)),
+            None => {
+                let leader = self.pinned().cloned().unwrap_or_else(|| routing.writer(call.log));
+                self.entrance(&leader).unwrap_or(leader)
+            }
         }
+    }
+
+    /// The address to call instead of `to`, if the client is behind a load balancer and any node will do.
+    pub(crate) fn entrance(&self, to: &Endpoint) -> Option<Endpoint> {
+        self.shared.transport_to(to).entrance(to).filter(|_| self.pinned().is_none())
     }
 
     /// Where a read goes. Also probes ejected replicas in the background.
@@ -79,10 +87,11 @@ impl Client {
         for probe in due {
             runtime::spawn(send(self.shared.clone(), log.to_owned(), route, probe));
         }
-        match route {
+        let chosen = match route {
             Route::Leader => routing.writer(log),
             _ => endpoint,
-        }
+        };
+        self.entrance(&chosen).unwrap_or(chosen)
     }
 
     /// Where a tail can continue instead of at a drained node, if anywhere.
@@ -226,7 +235,7 @@ async fn send(shared: Arc<Shared>, log: String, route: Route, probe: Probe) {
         name: log,
         consistency: Some(required.clone().on_unmet(OnUnmet::Fail).to_wire()),
     };
-    let answer = shared.transport_to(&endpoint).describe_log(&endpoint, request, PROBE_TIMEOUT);
+    let answer = shared.transport_to(&endpoint).call(&endpoint, request, PROBE_TIMEOUT);
     // The transport has to respect the timeout, too. This makes sure that the probe ends.
     let (answered, header) = match runtime::timeout(PROBE_TIMEOUT, answer).await {
         Some(Ok(answer)) => (true, answer.header),

@@ -339,8 +339,8 @@ async fn begin(
             return accept(Source::Shared(tail), first);
         }
         let mut stream = match request {
-            StreamRequest::Read(request) => transport.read(to, request, timeout).await?,
-            StreamRequest::Tail { request, .. } => transport.tail(to, request, timeout).await?,
+            StreamRequest::Read(request) => transport.stream(to, request, timeout).await?,
+            StreamRequest::Tail { request, .. } => transport.stream(to, request, timeout).await?,
         };
         match stream.next().await {
             Some(Ok(first)) => {

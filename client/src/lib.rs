@@ -222,7 +222,7 @@ pub use session::{BadSession, Session, SessionToken};
 pub use shared_tails::Renewal;
 pub use stored::{ReadBatch, ReadRecord, ReadRecords};
 pub use tailer::{OnTrimmed, Tail, TailEvent, Tailer};
-pub use transport::{Answers, ConnectionPool, Endpoint, GrpcTransport, Requests, Transport};
+pub use transport::{Answers, ConnectionPool, Endpoint, Transport};
 pub use waiting::Waiting;
 
 /// Programs spawn tasks that work with these, and lend them to what they call.

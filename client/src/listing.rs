@@ -1,12 +1,8 @@
 //! What lists of logs and of cursors share: both ask all groups, and may leave out those that are down.
 
-use std::{
-    sync::{Arc, Mutex},
-    time::Duration,
-};
+use std::sync::{Arc, Mutex};
 
-use futures::future::BoxFuture;
-use quorate_proto::groups::name_groups;
+use quorate_proto::{groups::name_groups, rpc::Unary};
 
 use crate::{
     call::Call,
@@ -24,11 +20,7 @@ const SEPARATOR: char = '*';
 const LACKS_FIRST_SITE: &str = "*site";
 
 /// The request for one page.
-pub(crate) trait ListRequest: Clone + Send + Sync {
-    type Answer: Send + 'static;
-
-    const RPC: &'static str;
-
+pub(crate) trait ListRequest: Unary {
     /// The names of all its logs begin with this.
     fn prefix(&self) -> &str;
 
@@ -37,14 +29,6 @@ pub(crate) trait ListRequest: Clone + Send + Sync {
     fn skip_groups(&mut self) -> &mut Vec<u32>;
 
     fn missing_groups(answer: &Self::Answer) -> &[u32];
-
-    /// Makes one attempt.
-    fn send<'a>(
-        self,
-        transport: &'a dyn Transport,
-        to: &'a Endpoint,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Self::Answer>>;
 
     /// Removes the logs of an answer that another site writes.
     fn retain(answer: &mut Self::Answer, is_written_there: &mut dyn FnMut(&str) -> bool);
@@ -109,7 +93,7 @@ impl Client {
                 request.skip_groups().extend(self.missing_groups(&to));
             }
             let skipped = request.skip_groups().clone();
-            let answer = request.send(&*transport, &to, timeout).await?;
+            let answer = transport.call(&to, request, timeout).await?;
             let missing = R::missing_groups(&answer).to_vec();
             let mut best = best.lock().expect("nothing panics while holding it");
             if best.as_ref().is_none_or(|best| missing.len() <= R::missing_groups(best).len()) {
@@ -123,7 +107,8 @@ impl Client {
             let why = format!("{} did not answer", name_groups(missing));
             Err(Error::of(ErrorKind::NotLeader, why).at(to.as_str()))
         };
-        let ended = self.call(Call::read(R::RPC, request.prefix(), consistency), attempt).await;
+        let ended =
+            self.call(Call::read(R::method().name, request.prefix(), consistency), attempt).await;
         let best = best.lock().expect("nothing panics while holding it").take();
         match ended {
             Ok(_) => Ok(best.expect("an attempt that succeeds leaves an answer")),

@@ -8,7 +8,7 @@ pub use quorate_proto::v1::{LogInfo, ReadHeader};
 
 use crate::{
     attributes::{self, Attributes},
-    call::{Call, rpc},
+    call::Call,
     client::Client,
     consistency::{Consistency, Level},
     errors::{Error, Leader, Result, Stamp},
@@ -165,7 +165,7 @@ impl Client {
                 attributes: attributes::to_wire(attributes),
             };
             let call = Call::write("CreateLog", name, safety);
-            let (answer, endpoint) = self.call(call, rpc!(create_log, request)).await?;
+            let (answer, endpoint) = self.send(call, &request).await?;
             self.confirm(name, &endpoint, answer.stamp.as_ref());
             let log = present(answer.log, "log")?;
             Ok(CreatedLog {
@@ -193,8 +193,7 @@ impl Client {
     ) -> Result<LogInfo> {
         let read_level = read_level.to_log();
         let request = wire::SetReadLevelRequest { name: name.to_owned(), read_level, incarnation };
-        let call = Call::write("SetReadLevel", name, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(set_read_level, request)).await?;
+        let (answer, endpoint) = self.call_leader(name, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         present(answer.log, "log")
     }
@@ -213,8 +212,7 @@ impl Client {
             name: name.to_owned(),
             consistency: Some(consistency.to_wire()),
         };
-        let call = Call::read("DescribeLog", name, consistency);
-        let (answer, endpoint) = self.call(call, rpc!(describe_log, request)).await?;
+        let (answer, endpoint) = self.call_replica(name, consistency, &request).await?;
         let header = present(answer.header, "header")?;
         self.learn(name, &endpoint, &header);
         self.learn_level(name, consistency, &header);
@@ -283,8 +281,7 @@ impl Client {
         incarnation: Option<u64>,
     ) -> Result<Trimmed> {
         let request = wire::TrimLogRequest { name: name.to_owned(), before_offset, incarnation };
-        let call = Call::write("TrimLog", name, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(trim_log, request)).await?;
+        let (answer, endpoint) = self.call_leader(name, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         Ok(Trimmed {
             start_offset: answer.start_offset,
@@ -303,7 +300,7 @@ impl Client {
     pub async fn delete_log(&self, name: &str, incarnation: Option<u64>) -> Result<Position> {
         let request = wire::DeleteLogRequest { name: name.to_owned(), incarnation };
         let call = Call::write("DeleteLog", name, Safety::Once);
-        let (answer, endpoint) = self.call(call, rpc!(delete_log, request)).await?;
+        let (answer, endpoint) = self.send(call, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         Ok(Position::from_bytes(answer.position))
     }
@@ -328,7 +325,7 @@ impl Client {
     ) -> Result<Fenced> {
         let request = wire::FenceRequest { log: log.to_owned(), min_epoch, incarnation };
         let call = Call::write("Fence", log, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(fence, request)).await?;
+        let (answer, endpoint) = self.send(call, &request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         Ok(Fenced {
             writer_epoch: answer.writer_epoch,

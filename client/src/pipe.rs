@@ -97,7 +97,8 @@ impl AppendPipe {
             return AppendAttempt(Box::pin(std::future::ready(Err(error))));
         }
         if to != self.endpoint {
-            let error = Error::of(ErrorKind::NotLeader, "another site has taken over the log");
+            let error =
+                Error::of(ErrorKind::NotLeader, "the log has to be written at another address");
             return AppendAttempt(Box::pin(std::future::ready(Err(error))));
         }
         let request = self.client.counting_request(&self.log, batch, options);

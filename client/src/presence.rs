@@ -188,7 +188,7 @@ impl Reporter {
         let answer = self.send_to_any_node(site, stopped).await?;
         let copies = answer.other_nodes.iter().map(|address| async move {
             let node = site.routing.named(address)?;
-            site.transport.report_service(&node, self.request(stopped), ANSWER_WITHIN).await
+            site.transport.call(&node, self.request(stopped), ANSWER_WITHIN).await
         });
         for error in join_all(copies).await.into_iter().filter_map(Result::err) {
             tracing::debug!(%error, "a further node did not get the service's report");
@@ -202,7 +202,7 @@ impl Reporter {
         let mut untried = site.routing.nodes();
         loop {
             untried = untried.saturating_sub(1);
-            match site.transport.report_service(&node, self.request(stopped), ANSWER_WITHIN).await {
+            match site.transport.call(&node, self.request(stopped), ANSWER_WITHIN).await {
                 Err(error) if error.is_retryable() && untried > 0 => {
                     node = site.routing.after(&node);
                 }
@@ -223,10 +223,14 @@ impl Reporter {
 mod tests {
     use std::sync::Mutex;
 
-    use quorate_proto::{refusals::Refusal, v1 as wire};
+    use quorate_proto::{
+        refusals::Refusal,
+        rpc::{AnyAnswer, AnyRequest, Requests},
+        v1 as wire,
+    };
 
     use super::*;
-    use crate::{Endpoint, Error, Transport};
+    use crate::{Answers, Endpoint, Error, Transport};
 
     /// Node `down` can't be reached, node `refusing` knows no caller, and node `a` names node `b`.
     #[derive(Clone, Default)]
@@ -237,19 +241,29 @@ mod tests {
 
     #[async_trait::async_trait]
     impl Transport for Nodes {
-        async fn report_service(
+        async fn stream_any(
+            &self,
+            _: &Endpoint,
+            _: Requests,
+            _: Duration,
+        ) -> Result<Answers<AnyAnswer>> {
+            panic!("a report needs no stream")
+        }
+
+        async fn call_any(
             &self,
             to: &Endpoint,
-            request: ReportServiceRequest,
+            request: AnyRequest,
             _: Duration,
-        ) -> Result<ReportServiceResponse> {
+        ) -> Result<AnyAnswer> {
+            let AnyRequest::ReportService(request) = request else { panic!("another RPC") };
             let host = to.as_str().trim_start_matches("http://").trim_end_matches(":1");
             self.calls.lock().unwrap().push((host.to_owned(), request.report.unwrap().stopped));
             let refusal = |kind| Err(Error::from_detail(Refusal::of(kind).detail("no")));
             match host {
                 "down" => refusal(wire::ErrorKind::Unavailable),
                 "refusing" => refusal(wire::ErrorKind::NotAuthenticated),
-                _ => Ok(ReportServiceResponse { other_nodes: vec!["b:1".to_owned()] }),
+                _ => Ok(ReportServiceResponse { other_nodes: vec!["b:1".to_owned()] }.into()),
             }
         }
     }

@@ -5,11 +5,9 @@ use std::time::Duration;
 use quorate_proto::v1::{self as wire, LimitKind};
 
 use crate::{
-    call::{Call, rpc},
     client::Client,
     errors::Result,
     logs::{LogInfo, present},
-    retry::Safety,
 };
 
 /// What happens to an append when the log is full.
@@ -230,8 +228,7 @@ impl Client {
             incarnation,
             dry_run,
         };
-        let call = Call::write("SetRetention", &request.name, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(set_retention, request)).await?;
+        let (answer, endpoint) = self.call_leader(&request.name, &request).await?;
         self.confirm(&request.name, &endpoint, answer.stamp.as_ref());
         let log = present(answer.log, "log")?;
         let first_kept_offset = answer.first_kept_offset;

@@ -3,8 +3,10 @@
 
 use std::{fmt, path::PathBuf, sync::Arc, time::Duration};
 
-use futures::StreamExt;
-use quorate_proto::v1::{self as wire, append_stream_response::Result as Answer};
+use quorate_proto::{
+    rpc::AnyAnswer,
+    v1::{self as wire, append_stream_response::Result as Answer},
+};
 use quorate_tls::{
     connector::{Connector, Settings as TlsSettings},
     material::Files,
@@ -17,7 +19,7 @@ use tonic::codegen::http::{HeaderMap, HeaderValue, Uri, header::AUTHORIZATION};
 use crate::{
     errors::{Error, ErrorKind, Result},
     token_file::{self, TokenFile},
-    transport::{Answers, Endpoint},
+    transport::Endpoint,
 };
 
 /// A file with a token is read again when a call needs the token and the last read is older than this.
@@ -242,41 +244,30 @@ impl Shown {
         error.with_message(message)
     }
 
-    /// The same for the answers of an append stream, where a refusal of one append is an answer.
-    pub(crate) fn check_appends(
-        self,
-        answers: Answers<wire::AppendStreamResponse>,
-    ) -> Answers<wire::AppendStreamResponse> {
-        if self.header.is_none() && self.on_refusal.is_none() {
-            return answers;
-        }
-        Box::pin(answers.map(move |answer| {
-            let mut answer = answer.map_err(|error| self.check_refusal(error))?;
-            if let Some(Answer::Error(detail)) = &mut answer.result
-                && detail.kind() == wire::ErrorKind::NotAuthenticated
-            {
-                detail.retryable |= self.note_refusal();
+    /// The same for a message of a stream. A stream keeps the token with which it began. So one that carries many
+    /// tails ends when there is a new token, and its tails continue on another stream.
+    pub(crate) fn check_streamed(&self, answer: Result<AnyAnswer>) -> Result<AnyAnswer> {
+        let is_refusal =
+            |detail: &wire::ErrorDetail| detail.kind() == wire::ErrorKind::NotAuthenticated;
+        let mut answer = answer.map_err(|error| self.check_refusal(error))?;
+        match &mut answer {
+            AnyAnswer::AppendStreamResponse(wire::AppendStreamResponse {
+                result: Some(Answer::Error(detail)),
+                ..
+            }) if is_refusal(detail) => detail.retryable |= self.note_refusal(),
+            AnyAnswer::TailManyResponse(message) => {
+                let is_refused = message.answers.iter().any(|answer| {
+                    matches!(&answer.result, Some(wire::tail_answer::Result::Error(detail)) if is_refusal(detail))
+                });
+                let is_outdated =
+                    if is_refused { self.note_refusal() } else { self.is_outdated(LOOK_EVERY) };
+                if is_outdated {
+                    return Err(Error::behind());
+                }
             }
-            Ok(answer)
-        }))
-    }
-
-    /// The same for a stream of shared tails. New tails keep joining it, so it also ends when the
-    /// token is merely replaced. Its tails then continue on a stream with the new token.
-    pub(crate) fn check_tails(
-        self,
-        answers: Answers<wire::TailManyResponse>,
-    ) -> Answers<wire::TailManyResponse> {
-        Box::pin(answers.map(move |message| {
-            let message = message.map_err(|error| self.check_refusal(error))?;
-            let is_refused = message.answers.iter().any(|answer| {
-                matches!(&answer.result, Some(wire::tail_answer::Result::Error(detail))
-                    if detail.kind() == wire::ErrorKind::NotAuthenticated)
-            });
-            let is_outdated =
-                if is_refused { self.note_refusal() } else { self.is_outdated(LOOK_EVERY) };
-            if is_outdated { Err(Error::behind()) } else { Ok(message) }
-        }))
+            _ => {}
+        }
+        Ok(answer)
     }
 
     /// Reports that a node has refused the credentials. Returns whether the file has another token by now.

@@ -34,7 +34,7 @@ async fn a_token_is_sent_in_plaintext_to_this_machine_only() {
     let transport = at("127.0.0.1:1").token(token.secret()).build_transport().unwrap();
     let request = quorate_proto::admin::v1::StatusRequest {};
     let to = Endpoint::new("node1:1").unwrap();
-    let call = crate::Transport::status(&transport, &to, request, Duration::from_secs(1));
+    let call = transport.call(&to, request, Duration::from_secs(1));
     let error = runtime::at_once(call).expect("nothing is sent").unwrap_err();
     assert_eq!((error.kind(), error.is_retryable()), (ErrorKind::Invalid, false));
 }

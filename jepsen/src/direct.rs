@@ -26,6 +26,7 @@ use quorate_proto::v1::{
 };
 use tonic::{
     Request, Status,
+    metadata::MetadataValue,
     transport::{Channel, Endpoint},
 };
 
@@ -103,6 +104,8 @@ impl Direct {
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         request.set_timeout(self.deadline);
+        // The history attributes each answer to the node that was asked.
+        request.metadata_mut().insert(quorate_proto::REDIRECT, MetadataValue::from_static("true"));
         request
     }
 

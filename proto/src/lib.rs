@@ -25,6 +25,7 @@ pub mod requests;
 pub mod reserved;
 pub mod route;
 mod row_batch;
+pub mod rpc;
 mod runners;
 pub mod schedules;
 pub mod services;
@@ -95,6 +96,12 @@ pub const ACTING_FOR: &str = "quorate-acting-for";
 /// The header in which such a principal describes the certificate that its own caller has presented.
 /// `quorate_tls::presented::Presented` defines the text.
 pub const ACTING_FOR_CERTIFICATE: &str = "quorate-acting-for-certificate";
+
+/// With this header, a node that doesn't lead refuses a write and names the leader, instead of forwarding it.
+pub const REDIRECT: &str = "quorate-redirect";
+
+/// A header of the response to a forwarded write: the `HOST:PORT` of the leader that has answered.
+pub const FORWARDED_TO: &str = "quorate-forwarded-to";
 
 /// A header like `grpc-timeout`, whose time starts when the whole request has arrived.
 pub const TIMEOUT_AFTER_ARRIVAL: &str = "quorate-timeout";

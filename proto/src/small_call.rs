@@ -1,6 +1,49 @@
 //! Which calls travel on the stream of small reads.
 
-use crate::v1::{self, small_call::Request};
+use crate::{
+    rpc::{AnyAnswer, AnyRequest},
+    v1::{self, small_answer::Response, small_call::Request},
+};
+
+macro_rules! small_calls {
+    ($($rpc:ident),+) => {
+        impl AnyRequest {
+            /// Whether its RPC is one of those in [`v1::SmallCall`].
+            #[must_use]
+            pub fn can_be_small_call(&self) -> bool {
+                matches!(self, $(Self::$rpc(_))|+)
+            }
+
+            /// A copy for the stream, if that accepts this request.
+            #[must_use]
+            pub fn to_small_call(&self) -> Option<v1::SmallCall> {
+                let request = match self {
+                    $(Self::$rpc(request) => Request::$rpc(request.clone()),)+
+                    _ => return None,
+                };
+                Some(v1::SmallCall { request: Some(request) }).filter(v1::SmallCall::is_small)
+            }
+        }
+
+        impl From<Response> for AnyAnswer {
+            fn from(response: Response) -> Self {
+                match response {
+                    $(Response::$rpc(answer) => answer.into(),)+
+                }
+            }
+        }
+    };
+}
+
+small_calls!(
+    DescribeLog,
+    DescribeCursors,
+    Claim,
+    Acknowledge,
+    CommitCursor,
+    DeleteCursor,
+    AppendMulti
+);
 
 impl v1::SmallCall {
     /// Whether a stream accepts it. The limits also bound its size after decoding.

@@ -9697,10 +9697,10 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\x10MOVE_REASON_DISK\x10\x05\x12\x17\n" +
 	"\x13MOVE_REASON_BALANCE\x10\x06\x12\x1c\n" +
 	"\x18MOVE_REASON_READ_REPLICA\x10\a\x12\x19\n" +
-	"\x15MOVE_REASON_REQUESTED\x10\b2\xa6\x15\n" +
-	"\fAdminService\x12K\n" +
-	"\x06Status\x12\x1f.quorate.admin.v1.StatusRequest\x1a .quorate.admin.v1.StatusResponse\x12K\n" +
-	"\x06Recent\x12\x1f.quorate.admin.v1.RecentRequest\x1a .quorate.admin.v1.RecentResponse\x12c\n" +
+	"\x15MOVE_REASON_REQUESTED\x10\b2\xdd\x15\n" +
+	"\fAdminService\x12P\n" +
+	"\x06Status\x12\x1f.quorate.admin.v1.StatusRequest\x1a .quorate.admin.v1.StatusResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\x06Recent\x12\x1f.quorate.admin.v1.RecentRequest\x1a .quorate.admin.v1.RecentResponse\"\x03\x90\x02\x01\x12c\n" +
 	"\x0eTransferLeader\x12'.quorate.admin.v1.TransferLeaderRequest\x1a(.quorate.admin.v1.TransferLeaderResponse\x12H\n" +
 	"\x05Drain\x12\x1e.quorate.admin.v1.DrainRequest\x1a\x1f.quorate.admin.v1.DrainResponse\x12T\n" +
 	"\vDrainMember\x12$.quorate.admin.v1.DrainMemberRequest\x1a\x1f.quorate.admin.v1.DrainResponse\x12V\n" +
@@ -9710,31 +9710,31 @@ const file_quorate_admin_v1_admin_proto_rawDesc = "" +
 	"\n" +
 	"AddLearner\x12#.quorate.admin.v1.AddLearnerRequest\x1a!.quorate.admin.v1.MembersResponse\x12Z\n" +
 	"\rChangeMembers\x12&.quorate.admin.v1.ChangeMembersRequest\x1a!.quorate.admin.v1.MembersResponse\x12\\\n" +
-	"\x0eSetMemberGoals\x12'.quorate.admin.v1.SetMemberGoalsRequest\x1a!.quorate.admin.v1.MembersResponse\x12c\n" +
-	"\x0eGetMemberGoals\x12'.quorate.admin.v1.GetMemberGoalsRequest\x1a(.quorate.admin.v1.GetMemberGoalsResponse\x12W\n" +
+	"\x0eSetMemberGoals\x12'.quorate.admin.v1.SetMemberGoalsRequest\x1a!.quorate.admin.v1.MembersResponse\x12h\n" +
+	"\x0eGetMemberGoals\x12'.quorate.admin.v1.GetMemberGoalsRequest\x1a(.quorate.admin.v1.GetMemberGoalsResponse\"\x03\x90\x02\x01\x12W\n" +
 	"\n" +
 	"RaiseLevel\x12#.quorate.admin.v1.RaiseLevelRequest\x1a$.quorate.admin.v1.RaiseLevelResponse\x12W\n" +
 	"\n" +
-	"AcceptTime\x12#.quorate.admin.v1.AcceptTimeRequest\x1a$.quorate.admin.v1.AcceptTimeResponse\x12W\n" +
+	"AcceptTime\x12#.quorate.admin.v1.AcceptTimeRequest\x1a$.quorate.admin.v1.AcceptTimeResponse\x12\\\n" +
 	"\n" +
-	"PlanSplits\x12#.quorate.admin.v1.PlanSplitsRequest\x1a$.quorate.admin.v1.PlanSplitsResponse\x12W\n" +
+	"PlanSplits\x12#.quorate.admin.v1.PlanSplitsRequest\x1a$.quorate.admin.v1.PlanSplitsResponse\"\x03\x90\x02\x01\x12W\n" +
 	"\n" +
-	"SplitGroup\x12#.quorate.admin.v1.SplitGroupRequest\x1a$.quorate.admin.v1.SplitGroupResponse\x12]\n" +
-	"\fGetPlacement\x12%.quorate.admin.v1.GetPlacementRequest\x1a&.quorate.admin.v1.GetPlacementResponse\x12f\n" +
+	"SplitGroup\x12#.quorate.admin.v1.SplitGroupRequest\x1a$.quorate.admin.v1.SplitGroupResponse\x12b\n" +
+	"\fGetPlacement\x12%.quorate.admin.v1.GetPlacementRequest\x1a&.quorate.admin.v1.GetPlacementResponse\"\x03\x90\x02\x01\x12f\n" +
 	"\x0fChangePlacement\x12(.quorate.admin.v1.ChangePlacementRequest\x1a).quorate.admin.v1.ChangePlacementResponse\x12]\n" +
 	"\fRestoreGroup\x12%.quorate.admin.v1.RestoreGroupRequest\x1a&.quorate.admin.v1.RestoreGroupResponse\x12`\n" +
 	"\rGiveUpRecords\x12&.quorate.admin.v1.GiveUpRecordsRequest\x1a'.quorate.admin.v1.GiveUpRecordsResponse\x12f\n" +
 	"\x0fTriggerSnapshot\x12(.quorate.admin.v1.TriggerSnapshotRequest\x1a).quorate.admin.v1.TriggerSnapshotResponse\x12W\n" +
 	"\n" +
-	"MarkDigest\x12#.quorate.admin.v1.MarkDigestRequest\x1a$.quorate.admin.v1.MarkDigestResponse\x12Q\n" +
-	"\bDigestAt\x12!.quorate.admin.v1.DigestAtRequest\x1a\".quorate.admin.v1.DigestAtResponse\x12T\n" +
-	"\tGetAccess\x12\".quorate.admin.v1.GetAccessRequest\x1a#.quorate.admin.v1.GetAccessResponse\x12]\n" +
-	"\fChangeAccess\x12%.quorate.admin.v1.ChangeAccessRequest\x1a&.quorate.admin.v1.ChangeAccessResponse\x12`\n" +
-	"\rExplainAccess\x12&.quorate.admin.v1.ExplainAccessRequest\x1a'.quorate.admin.v1.ExplainAccessResponse\x12K\n" +
-	"\x06WhoAmI\x12\x1f.quorate.admin.v1.WhoAmIRequest\x1a .quorate.admin.v1.WhoAmIResponse\x12`\n" +
-	"\rReportService\x12&.quorate.admin.v1.ReportServiceRequest\x1a'.quorate.admin.v1.ReportServiceResponse\x12E\n" +
-	"\x04Join\x12\x1d.quorate.admin.v1.JoinRequest\x1a\x1e.quorate.admin.v1.JoinResponse\x12_\n" +
-	"\fBatchDigests\x12%.quorate.admin.v1.BatchDigestsRequest\x1a&.quorate.admin.v1.BatchDigestsResponse0\x012f\n" +
+	"MarkDigest\x12#.quorate.admin.v1.MarkDigestRequest\x1a$.quorate.admin.v1.MarkDigestResponse\x12V\n" +
+	"\bDigestAt\x12!.quorate.admin.v1.DigestAtRequest\x1a\".quorate.admin.v1.DigestAtResponse\"\x03\x90\x02\x01\x12Y\n" +
+	"\tGetAccess\x12\".quorate.admin.v1.GetAccessRequest\x1a#.quorate.admin.v1.GetAccessResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\fChangeAccess\x12%.quorate.admin.v1.ChangeAccessRequest\x1a&.quorate.admin.v1.ChangeAccessResponse\x12e\n" +
+	"\rExplainAccess\x12&.quorate.admin.v1.ExplainAccessRequest\x1a'.quorate.admin.v1.ExplainAccessResponse\"\x03\x90\x02\x01\x12P\n" +
+	"\x06WhoAmI\x12\x1f.quorate.admin.v1.WhoAmIRequest\x1a .quorate.admin.v1.WhoAmIResponse\"\x03\x90\x02\x01\x12e\n" +
+	"\rReportService\x12&.quorate.admin.v1.ReportServiceRequest\x1a'.quorate.admin.v1.ReportServiceResponse\"\x03\x90\x02\x01\x12E\n" +
+	"\x04Join\x12\x1d.quorate.admin.v1.JoinRequest\x1a\x1e.quorate.admin.v1.JoinResponse\x12d\n" +
+	"\fBatchDigests\x12%.quorate.admin.v1.BatchDigestsRequest\x1a&.quorate.admin.v1.BatchDigestsResponse\"\x03\x90\x02\x010\x012f\n" +
 	"\vJoinService\x12W\n" +
 	"\n" +
 	"JoinByName\x12#.quorate.admin.v1.JoinByNameRequest\x1a$.quorate.admin.v1.JoinByNameResponseB!Z\x1fquorate/admin/v1;quorateadminv1b\x06proto3"

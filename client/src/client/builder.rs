@@ -361,8 +361,8 @@ impl ClientBuilder {
     ///
     /// # Errors
     /// As [`Self::build`].
-    pub fn build_transport(&self) -> Result<GrpcTransport> {
-        self.transport_for(&self.parsed_endpoints(0)?)
+    pub fn build_transport(&self) -> Result<Arc<dyn Transport>> {
+        Ok(Arc::new(self.transport_for(&self.parsed_endpoints(0)?)?))
     }
 
     fn transport_for(&self, endpoints: &[Endpoint]) -> Result<GrpcTransport> {

@@ -6,13 +6,7 @@ use quorate_proto::{
 };
 
 use super::ArchiveReport;
-use crate::{
-    Consistency,
-    call::{Call, rpc},
-    client::Client,
-    errors::Result,
-    retry::Safety,
-};
+use crate::{Consistency, client::Client, errors::Result};
 
 impl Client {
     /// Like [`Client::report_archive`], for an archive of the logs that match `patterns`.
@@ -29,8 +23,7 @@ impl Client {
         let request =
             ReportArchiveRequest { name: name.to_owned(), report, patterns: patterns.to_vec() };
         // Reports go to the leader of group 0, which is the audit log's.
-        let call = Call::write("ReportArchive", AUDIT_LOG, Safety::Repeatable);
-        self.call(call, rpc!(report_archive, request)).await.map(drop)
+        self.call_leader(AUDIT_LOG, &request).await.map(drop)
     }
 
     /// Has a group give an archive's cursor to each log that is created with a retention.
@@ -39,8 +32,7 @@ impl Client {
     /// - [`NotAllowed`](crate::ErrorKind::NotAllowed) without `configure` on the patterns
     pub async fn hold_new_logs(&self, request: HoldNewLogsRequest) -> Result<()> {
         let route = super::route_to(request.group);
-        let call = Call::write("HoldNewLogs", &route, Safety::Repeatable);
-        self.call(call, rpc!(hold_new_logs, request)).await.map(drop)
+        self.call_leader(&route, &request).await.map(drop)
     }
 
     /// Returns one node's time, the archives that it knows, and the principals' rules if they are
@@ -51,7 +43,6 @@ impl Client {
     ///   and for the rules, read the audit log
     pub async fn inspect_for_archive(&self, request: InspectRequest) -> Result<InspectResponse> {
         let any = Consistency::eventual();
-        let call = Call::read("Inspect", AUDIT_LOG, &any);
-        Ok(self.call(call, rpc!(inspect, request)).await?.0)
+        Ok(self.call_replica(AUDIT_LOG, &any, &request).await?.0)
     }
 }

@@ -54,7 +54,7 @@ impl Stream {
     ) -> Result<(Self, u64)> {
         let (requests, receiver) = mpsc::unbounded_channel();
         requests.send(first).expect("the receiver is here");
-        let mut answers = transport.copy(&to, receiver, timeout).await?;
+        let mut answers = transport.duplex(&to, receiver, timeout).await?;
         let CopyResponse { log_index, .. } =
             answer(transport, &mut answers, &to, timeout, Effect::Unknown).await?;
         Ok((Self { to, requests, answers: answers.into() }, log_index))

@@ -5,9 +5,11 @@ use std::{
 
 use async_trait::async_trait;
 use futures::StreamExt;
-use quorate_proto::{copy::v1::CopyResponse, v1::StoredBatch};
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio_stream::wrappers::UnboundedReceiverStream;
+use quorate_proto::{
+    copy::v1::CopyResponse,
+    rpc::{AnyAnswer, AnyRequest, Requests},
+    v1::StoredBatch,
+};
 
 use super::{CopyRequest, LogCopy};
 use crate::{
@@ -23,19 +25,24 @@ struct Target {
 
 #[async_trait]
 impl Transport for Target {
-    async fn copy(
+    async fn call_any(&self, _: &Endpoint, request: AnyRequest, _: Duration) -> Result<AnyAnswer> {
+        panic!("a copier calls {}", request.method().name)
+    }
+
+    async fn stream_any(
         &self,
         _: &Endpoint,
-        requests: UnboundedReceiver<CopyRequest>,
+        requests: Requests,
         _: Duration,
-    ) -> Result<Answers<CopyResponse>> {
+    ) -> Result<Answers<AnyAnswer>> {
         let received = self.received.clone();
-        let answer = move |request: CopyRequest| {
+        let answer = move |request| {
+            let AnyRequest::Copy(request) = request else { panic!("another RPC") };
             let batch = &request.logs[0].batches[0];
             received.lock().unwrap().push(batch.clone());
-            Ok(CopyResponse { log_index: 1, ..Default::default() })
+            Ok(CopyResponse { log_index: 1, ..Default::default() }.into())
         };
-        Ok(UnboundedReceiverStream::new(requests).map(answer).boxed())
+        Ok(requests.map(answer).boxed())
     }
 }
 

@@ -66,7 +66,7 @@ impl Client {
             async move {
                 let (requests, receiver) = mpsc::unbounded_channel();
                 requests.send(ExportRequest { step }).expect("the receiver is here");
-                let mut answers = transport.export(&to, receiver, timeout).await?;
+                let mut answers = transport.duplex(&to, receiver, timeout).await?;
                 let first = answer(&*transport, &mut answers, &to, timeout, Effect::None).await?;
                 Ok((requests, answers, present(first.opened, "opened")?))
             }

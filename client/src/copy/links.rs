@@ -13,13 +13,7 @@ use super::{
     ProveRequest, ProveResponse,
 };
 use crate::{
-    call::{Call, rpc},
-    client::Client,
-    consistency::Consistency,
-    errors::Result,
-    replicas::Route,
-    retry::Safety,
-    transport::Endpoint,
+    client::Client, consistency::Consistency, errors::Result, replicas::Route, transport::Endpoint,
 };
 
 impl Client {
@@ -36,8 +30,7 @@ impl Client {
     ) -> Result<ChangeLinkResponse> {
         let request = ChangeLinkRequest { group, link: Some(link.clone()), change: Some(change) };
         let route = super::route_to(group);
-        let call = Call::write("ChangeLink", &route, Safety::Repeatable);
-        Ok(self.call(call, rpc!(change_link, request)).await?.0)
+        Ok(self.call_leader(&route, &request).await?.0)
     }
 
     /// Lists the links of all groups, as one node sees them. To choose the node, use [`Client::pinned_to`].
@@ -65,8 +58,7 @@ impl Client {
         };
         // No node is sure to lead all groups.
         let client = self.with_route(Route::Spread);
-        let call = Call::read("ListLinks", AUDIT_LOG, &level);
-        Ok(client.call(call, rpc!(list_links, request)).await?.0)
+        Ok(client.call_replica(AUDIT_LOG, &level, &request).await?.0)
     }
 
     /// Lists where the last forced promotion began new incarnations in a group, sorted by name.
@@ -79,8 +71,7 @@ impl Client {
         let (mut forks, mut page_token) = (Vec::new(), String::new());
         loop {
             let request = ListForksRequest { group, link: Some(link.clone()), page_token };
-            let call = Call::read("ListForks", &route, &level);
-            let (page, _) = client.call(call, rpc!(list_forks, request)).await?;
+            let (page, _) = client.call_replica(&route, &level, &request).await?;
             forks.extend(page.forks);
             if page.next_page.is_empty() {
                 return Ok(forks);
@@ -100,8 +91,7 @@ impl Client {
     ) -> Result<ListRevocationsResponse> {
         let request = ListRevocationsRequest { link: Some(link.clone()), known_version };
         // It changes nothing, but has to find the leader like a write.
-        let call = Call::write("ListRevocations", AUDIT_LOG, Safety::Repeatable);
-        Ok(self.call(call, rpc!(list_revocations, request)).await?.0)
+        Ok(self.call_leader(AUDIT_LOG, &request).await?.0)
     }
 
     /// Gives this site the revocations of the link's other site. Returns the principals that have lost something.
@@ -118,8 +108,7 @@ impl Client {
             peer_cluster_id: listed.cluster_id,
             sites: listed.sites,
         };
-        let call = Call::write("CarryRevocations", AUDIT_LOG, Safety::Repeatable);
-        Ok(self.call(call, rpc!(carry_revocations, request)).await?.0.principals)
+        Ok(self.call_leader(AUDIT_LOG, &request).await?.0.principals)
     }
 
     /// Proves the age of a link's copies to one node, and gets its ticket for the next proof. Makes one attempt.
@@ -127,6 +116,6 @@ impl Client {
     /// # Errors
     /// The node can't be reached, or refuses the caller.
     pub async fn prove(&self, node: &Endpoint, request: ProveRequest) -> Result<ProveResponse> {
-        self.shared.transport.prove(node, request, self.timeout()).await
+        self.shared.transport.call(node, request, self.timeout()).await
     }
 }

@@ -26,11 +26,9 @@ use quorate_proto::{copy::v1::SetArchiveReadsRequest, v1::StoredBatch};
 
 pub use self::{copier::Copier, export::Export};
 use crate::{
-    call::{Call, rpc},
     client::Client,
     errors::Result,
     logs::{LogInfo, present},
-    retry::Safety,
     stored::ReadBatch,
 };
 
@@ -74,8 +72,7 @@ impl Client {
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
         let request = SetArchiveReadsRequest { name: log.to_owned(), enabled, incarnation };
-        let call = Call::write("SetArchiveReads", log, Safety::Repeatable);
-        let (answer, _) = self.call(call, rpc!(set_archive_reads, request)).await?;
+        let (answer, _) = self.call_leader(log, &request).await?;
         present(answer.log, "log")
     }
 }

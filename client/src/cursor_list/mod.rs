@@ -1,7 +1,5 @@
 //! Listing the cursors of many logs.
 
-use std::time::Duration;
-
 use futures::future::BoxFuture;
 pub use quorate_proto::v1::ListedCursor;
 use quorate_proto::{cursor_pages, v1 as wire};
@@ -12,7 +10,6 @@ use crate::{
     errors::{Error, Result},
     listing::{ListRequest, Token},
     sites::Page,
-    transport::{Endpoint, Transport},
 };
 
 /// Which cursors [`Client::list_cursors`] returns. By default, it returns all.
@@ -161,10 +158,6 @@ impl Client {
 }
 
 impl ListRequest for wire::ListCursorsRequest {
-    type Answer = wire::ListCursorsResponse;
-
-    const RPC: &'static str = "ListCursors";
-
     fn prefix(&self) -> &str {
         self.common_prefix()
     }
@@ -179,15 +172,6 @@ impl ListRequest for wire::ListCursorsRequest {
 
     fn missing_groups(answer: &Self::Answer) -> &[u32] {
         &answer.missing_groups
-    }
-
-    fn send<'a>(
-        self,
-        transport: &'a dyn Transport,
-        to: &'a Endpoint,
-        timeout: Duration,
-    ) -> BoxFuture<'a, Result<Self::Answer>> {
-        transport.list_cursors(to, self, timeout)
     }
 
     fn retain(answer: &mut Self::Answer, is_written_there: &mut dyn FnMut(&str) -> bool) {

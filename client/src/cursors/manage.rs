@@ -3,14 +3,7 @@
 use quorate_proto::v1 as wire;
 
 use super::{CursorChange, CursorHold, CursorInfo, CursorMode, CursorPlace, ms};
-use crate::{
-    call::{Call, rpc},
-    client::Client,
-    consistency::Consistency,
-    errors::Result,
-    logs::present,
-    retry::Safety,
-};
+use crate::{client::Client, consistency::Consistency, errors::Result, logs::present};
 
 impl Client {
     /// Returns the cursors of a log, sorted by name, with how far they are behind and who works on them.
@@ -94,8 +87,7 @@ impl Client {
             page_token,
             consistency: Some(consistency.to_wire()),
         };
-        let call = Call::read("DescribeCursors", log, consistency);
-        let (answer, _) = self.call(call, rpc!(describe_cursors, request)).await?;
+        let (answer, _) = self.call_replica(log, consistency, &request).await?;
         Ok(answer)
     }
 
@@ -143,8 +135,7 @@ impl Client {
                 max_age_ms: hold.max_age.map(ms),
             }),
         };
-        let call = Call::write("SetCursor", log, Safety::Repeatable);
-        let (answer, endpoint) = self.send_set_cursor(call, request).await?;
+        let (answer, endpoint) = self.send_set_cursor(log, request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         present(answer.cursor, "cursor")
     }
@@ -157,8 +148,7 @@ impl Client {
         let log_name = log.to_owned();
         let cursor = cursor.to_owned();
         let request = wire::DeleteCursorRequest { log: log_name, cursor, incarnation: None };
-        let call = Call::write("DeleteCursor", log, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(delete_cursor, request)).await?;
+        let (answer, endpoint) = self.call_leader(log, &request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         Ok(answer.existed)
     }

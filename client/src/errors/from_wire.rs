@@ -1,9 +1,9 @@
 //! Errors from failed calls: from the detail that a node sends, or from the gRPC status alone.
 
-use std::{error::Error as StdError, time::Duration};
+use std::{error::Error as _, time::Duration};
 
 use prost::Message;
-use quorate_proto::{cluster::WRONG_CLUSTER, v1 as wire};
+use quorate_proto::{cluster::WRONG_CLUSTER, rpc::was_never_sent, v1 as wire};
 use quorate_tls::failure::ConnectionFailure;
 use tonic::{Code, Status};
 
@@ -65,7 +65,7 @@ impl Error {
         if let Some(error) = status.source().and_then(|cause| cause.downcast_ref::<Self>()) {
             return error.clone();
         }
-        let effect = match write && !never_sent(status) {
+        let effect = match write && !was_never_sent(status) {
             true => Effect::Unknown,
             false => Effect::None,
         };
@@ -81,7 +81,7 @@ impl Error {
             Code::DeadlineExceeded | Code::Cancelled => Self::deadline(effect, message),
             _ => {
                 let mut error = Self::broken(effect, message);
-                error.0.unreached = never_sent(status);
+                error.0.unreached = was_never_sent(status);
                 error.0.reason = ConnectionFailure::of(status).map(ErrorReason::Connection);
                 error
             }
@@ -102,18 +102,6 @@ fn detail_of(status: &Status) -> Option<wire::ErrorDetail> {
     let packed = tonic_types::pb::Status::decode(status.details()).ok()?;
     let any = packed.details.iter().find(|any| any.type_url == DETAIL_TYPE)?;
     wire::ErrorDetail::decode(any.value.as_slice()).ok()
-}
-
-/// Whether no connection could be made, so that the request can't have arrived.
-fn never_sent(status: &Status) -> bool {
-    let mut cause: Option<&(dyn StdError + 'static)> = status.source();
-    while let Some(error) = cause {
-        if error.is::<tonic::ConnectError>() {
-            return true;
-        }
-        cause = error.source();
-    }
-    false
 }
 
 /// The status with its innermost cause, which has the useful information.

@@ -143,7 +143,7 @@ impl Driver {
         let transport = self.client.shared.transport_to(&connection.endpoint).clone();
         let endpoint = connection.endpoint.clone();
         let timeout = window::answer_timeout(connection.silences);
-        let opening = async move { transport.append_stream(&endpoint, requests, timeout).await };
+        let opening = async move { transport.duplex(&endpoint, requests, timeout).await };
         (sender, Box::pin(opening))
     }
 

@@ -15,11 +15,9 @@ use tokio::sync::oneshot;
 use crate::{
     append::{AppendOptions, Appended, IntoBatch, Receipt},
     batch::Batch,
-    call::{Call, rpc},
     client::Client,
     errors::{Error, Result},
     position::ProducerId,
-    retry::Safety,
     runtime,
 };
 
@@ -52,8 +50,7 @@ impl Client {
             producer_id: id.0.to_vec().into(),
             incarnation,
         };
-        let call = Call::write("EndProducer", log, Safety::Repeatable);
-        let (answer, _) = self.call(call, rpc!(end_producer, request)).await?;
+        let (answer, _) = self.call_leader(log, &request).await?;
         Ok(answer.known)
     }
 

@@ -99,5 +99,6 @@ pub(super) fn request(
             receipt,
             timeout_ms,
         }),
+        redirect: false,
     }
 }

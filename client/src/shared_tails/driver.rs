@@ -107,7 +107,7 @@ impl Driver {
         let arrival = Arrival::new(Moment::now());
         // The first tails need not wait until the stream is open.
         self.send(None);
-        let answers = transport.tail_many(&self.to, unsent, OPEN_TIMEOUT).await?;
+        let answers = transport.duplex(&self.to, unsent, OPEN_TIMEOUT).await?;
         let mut arrivals = arrivals(answers, arrival);
         while !self.inboxes.is_empty() || !self.commands.is_empty() {
             tokio::select! {

@@ -6,7 +6,7 @@ use std::{sync::Arc, time::Duration};
 use quorate_proto::v1 as wire;
 
 use crate::{
-    call::{Call, rpc},
+    call::Call,
     client::Client,
     consistency::Consistency,
     errors::{Error, ErrorKind, Result},
@@ -20,38 +20,38 @@ const DESCRIBE_WITHIN: Duration = Duration::from_secs(1);
 impl Client {
     pub(crate) async fn send_claim(
         &self,
-        call: Call<'_>,
+        log: &str,
         request: wire::ClaimRequest,
     ) -> Result<(wire::ClaimResponse, Endpoint)> {
         if !self.follows_sites() || request.create.is_none() {
-            return self.call(call, rpc!(claim, request)).await;
+            return self.call_leader(log, &request).await;
         }
         let attempt = |transport, to, timeout| claim(transport, to, request.clone(), timeout);
-        self.call(call, attempt).await
+        self.call(Call::to_leader::<wire::ClaimRequest>(log), attempt).await
     }
 
     pub(crate) async fn send_set_cursor(
         &self,
-        call: Call<'_>,
+        log: &str,
         request: wire::SetCursorRequest,
     ) -> Result<(wire::SetCursorResponse, Endpoint)> {
         if !self.follows_sites() {
-            return self.call(call, rpc!(set_cursor, request)).await;
+            return self.call_leader(log, &request).await;
         }
         let attempt = |transport, to, timeout| set(transport, to, request.clone(), timeout);
-        self.call(call, attempt).await
+        self.call(Call::to_leader::<wire::SetCursorRequest>(log), attempt).await
     }
 
     pub(crate) async fn send_commit(
         &self,
-        call: Call<'_>,
+        log: &str,
         request: wire::CommitCursorRequest,
     ) -> Result<(wire::CommitCursorResponse, Endpoint)> {
         if !self.follows_sites() {
-            return self.call(call, rpc!(commit_cursor, request)).await;
+            return self.call_leader(log, &request).await;
         }
         let attempt = |transport, to, timeout| commit(transport, to, request.clone(), timeout);
-        self.call(call, attempt).await
+        self.call(Call::to_leader::<wire::CommitCursorRequest>(log), attempt).await
     }
 
     /// A new cursor meets no refusal at a mirror, so a list with the endpoints of both sites has to
@@ -95,13 +95,13 @@ async fn claim(
     let began = runtime::now();
     let left = || timeout.saturating_sub(began.elapsed());
     let if_present = wire::ClaimRequest { create: None, ..request.clone() };
-    match transport.claim(&to, if_present, timeout).await {
+    match transport.call(&to, if_present, timeout).await {
         Err(error) if error.kind() == ErrorKind::CursorNotFound => {}
         answer => return answer,
     }
     let log = request.log.clone();
     check_writes(&*transport, &to, &log, left()).await?;
-    let claimed = transport.claim(&to, request, left()).await?;
+    let claimed = transport.call(&to, request, left()).await?;
     // The site may have been sealed in between. The same attempt is then repeated at the other one.
     let checked = check_writes(&*transport, &to, &log, left()).await;
     checked.map(|()| claimed).map_err(|error| error.after_unknown(true, false))
@@ -115,7 +115,7 @@ async fn set(
 ) -> Result<wire::SetCursorResponse> {
     let began = runtime::now();
     let log = request.log.clone();
-    let answer = transport.set_cursor(&to, request, timeout).await?;
+    let answer = transport.call(&to, request, timeout).await?;
     let checked =
         check_writes(&*transport, &to, &log, timeout.saturating_sub(began.elapsed())).await;
     checked.map(|()| answer).map_err(|error| error.after_unknown(true, false))
@@ -129,7 +129,7 @@ async fn commit(
 ) -> Result<wire::CommitCursorResponse> {
     let began = runtime::now();
     let log = request.log.clone();
-    let answer = transport.commit_cursor(&to, request, timeout).await?;
+    let answer = transport.call(&to, request, timeout).await?;
     let checked =
         check_writes(&*transport, &to, &log, timeout.saturating_sub(began.elapsed())).await;
     checked.map(|()| answer).map_err(|error| error.after_unknown(true, false))
@@ -144,7 +144,7 @@ async fn check_writes(
 ) -> Result<()> {
     let consistency = Some(Consistency::eventual().to_wire());
     let request = wire::DescribeLogRequest { name: log.to_owned(), consistency };
-    let answer = transport.describe_log(leader, request, timeout).await?;
+    let answer = transport.call(leader, request, timeout).await?;
     let link = crate::logs::present(answer.log, "log")?.mirror;
     if link.is_empty() {
         return Ok(());

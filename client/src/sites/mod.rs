@@ -171,8 +171,12 @@ impl Client {
         chosen.map_or(&*self.shared.routing, |site| &*site.routing)
     }
 
-    /// Replaces `endpoint` if `call` belongs at another site. After an error, no attempt may be made.
+    /// Replaces `endpoint` if `call` belongs at another site, or if it can't be reached from here. After an error, no
+    /// attempt may be made.
     pub(crate) fn steer(&self, call: &Call<'_>, endpoint: &mut Endpoint) -> Result<()> {
+        if let Some(entrance) = self.entrance(endpoint) {
+            *endpoint = entrance;
+        }
         let Some(sites) = self.sites_for(call) else { return Ok(()) };
         let routing = &sites.all[choose(sites, call)?].routing;
         if routing.site() != endpoint.site() {

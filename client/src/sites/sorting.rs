@@ -15,7 +15,6 @@ use crate::{
     client::{ClientBuilder, Shared},
     errors::Result,
     runtime::{self, Instant},
-    transport::Transport,
 };
 
 /// How long the client relies on having found only one site.
@@ -79,7 +78,7 @@ impl Sorting {
         let endpoints = self.settings.configured_endpoints()?;
         let mut calls = Vec::new();
         for endpoint in &endpoints {
-            calls.push(transport.who_am_i(endpoint, WhoAmIRequest {}, ANSWER_WITHIN));
+            calls.push(transport.call(endpoint, WhoAmIRequest {}, ANSWER_WITHIN));
         }
         let answers = futures::future::join_all(calls).await;
         let mut clusters: Vec<Cluster> = Vec::new();

@@ -159,7 +159,7 @@ impl Sites {
         nodes.truncate(NODES_ASKED);
         let mut answers = FuturesUnordered::new();
         for node in &nodes {
-            answers.push(transport.who_am_i(node, WhoAmIRequest {}, ANSWER_WITHIN));
+            answers.push(transport.call(node, WhoAmIRequest {}, ANSWER_WITHIN));
         }
         let mut is_complete = false;
         let mut problem: Option<Error> = None;

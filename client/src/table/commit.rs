@@ -183,7 +183,7 @@ impl Client {
                         let scope = self.shared.scope_of(log, &to);
                         self.shared.send_on_trunk(&to, scope, request).answer(log, timeout).await
                     } else {
-                        transport.append(&to, request, timeout).await
+                        transport.call(&to, request, timeout).await
                     };
                     count_copy(copies, result)
                 }

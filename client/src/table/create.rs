@@ -7,13 +7,11 @@ use quorate_proto::v1::{self as wire, LimitKind};
 use super::expiry::ttl_ms;
 use crate::{
     attributes::Attributes,
-    call::{Call, rpc},
     client::Client,
     consistency::Level,
     errors::Result,
     logs::{CreatedLog, LogInfo, LogOptions, present},
     retention::{RetentionPolicy, unset_to_wire},
-    retry::Safety,
 };
 
 /// Limits on a table's rows.
@@ -156,8 +154,7 @@ impl Client {
         name: &str,
         request: wire::SetTableLimitsRequest,
     ) -> Result<LogInfo> {
-        let call = Call::write("SetTableLimits", name, Safety::Repeatable);
-        let (answer, endpoint) = self.call(call, rpc!(set_table_limits, request)).await?;
+        let (answer, endpoint) = self.call_leader(name, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         present(answer.log, "log")
     }

@@ -9,7 +9,7 @@ use quorate_proto::v1::{self as wire, ReadHeader};
 use super::{Row, Table};
 use crate::{
     bookmark::Bookmark,
-    call::{Call, rpc},
+    call::Call,
     consistency::Consistency,
     errors::Result,
     logs::present,
@@ -191,7 +191,12 @@ impl Table {
             loop {
                 request.consistency = Some(reading.required().to_wire());
                 let call = Call::read("GetKeys", log, reading.required());
-                let answer = client.call_unboxed(call, rpc!(get_keys, request)).await;
+                let answer = client
+                    .call_unboxed(call, |transport, to, timeout| {
+                        let request = request.clone();
+                        async move { transport.call(&to, request, timeout).await }
+                    })
+                    .await;
                 match answer {
                     Ok((answer, endpoint)) => {
                         let header = present(answer.header, "header")?;

@@ -8,7 +8,7 @@ use super::Table;
 use crate::{
     append::Appended,
     bookmark::Bookmark,
-    call::{Call, rpc},
+    call::Call,
     consistency::Consistency,
     errors::{Effect, Error, Result},
     logs::LogInfo,
@@ -123,7 +123,7 @@ impl Table {
         request: wire::DeleteRowsRequest,
     ) -> Result<(Appended, Option<Bytes>)> {
         let call = Call::write("DeleteRows", self.name(), Safety::Repeatable);
-        let (answer, endpoint) = self.client.call(call, rpc!(delete_rows, request)).await?;
+        let (answer, endpoint) = self.client.send(call, &request).await?;
         self.client.confirm(self.name(), &endpoint, answer.stamp.as_ref());
         let deletions = Appended {
             first_offset: answer.next_offset.saturating_sub(answer.deleted),

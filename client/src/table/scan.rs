@@ -172,7 +172,7 @@ async fn begin(
     timeout: Duration,
 ) -> Result<(Answers<wire::ScanTableResponse>, ReadHeader, wire::ScanTableResponse)> {
     let began = async {
-        let mut answers = transport.scan_table(&to, request, timeout).await?;
+        let mut answers = transport.stream(&to, request, timeout).await?;
         let ended = || Err(Error::broken(Effect::None, "the stream ended before its header"));
         let mut first = answers.next().await.unwrap_or_else(ended)?;
         Ok((answers, present(first.header.take(), "header")?, first))

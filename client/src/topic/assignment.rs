@@ -8,8 +8,6 @@ use super::{Pending, Topic, Topics};
 use crate::{
     Acknowledgement, ClaimOptions, Client, Consistency, CursorInfo, CursorMode, CursorPlace, Error,
     ErrorKind, Result,
-    call::{Call, rpc},
-    retry::Safety,
 };
 
 /// The lease of a claim that only creates a cursor, in case its worker dies before the release.
@@ -70,8 +68,7 @@ impl Client {
             ttl_ms: ttl.map_or(0, |ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX)),
             leave: ttl.is_none(),
         };
-        let call = Call::write("AssignPartition", log, Safety::Repeatable);
-        let (answer, _) = self.call(call, rpc!(assign_partition, request)).await?;
+        let (answer, _) = self.call_leader(log, &request).await?;
         Ok(Assignment { assigned: answer.assigned, workers: answer.workers })
     }
 

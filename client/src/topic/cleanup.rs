@@ -5,11 +5,7 @@ use quorate_proto::v1::{self as wire, Cleanup, CleanupPolicy};
 use super::{Topic, limits::Limits, settings::MIN_COMPACTION_LAG_MS};
 use crate::{
     Attributes, Client, CreatedLog, Error, LimitKind, LogInfo, LogOptions, Retention,
-    RetentionChange, RetentionPolicy,
-    call::{Call, rpc},
-    retention::unset_to_wire,
-    retry::Safety,
-    table::TableLimits,
+    RetentionChange, RetentionPolicy, retention::unset_to_wire, table::TableLimits,
 };
 
 /// Creates a log with the topic's limits, unless one of its kind has the name.
@@ -95,8 +91,7 @@ async fn set_policy(client: &Client, log: &LogInfo, wanted: Limits) -> Result<()
             unset: Some(unset_to_wire(&unset)),
         }),
     };
-    let call = Call::write("SetTableLimits", &log.name, Safety::Repeatable);
-    let (answer, endpoint) = client.call(call, rpc!(set_table_limits, request)).await?;
+    let (answer, endpoint) = client.call_leader(&log.name, &request).await?;
     client.confirm(&log.name, &endpoint, answer.stamp.as_ref());
     Ok(())
 }

@@ -1,5 +1,5 @@
 //! The channel of one call. It adds the credentials and the cluster's mark to the request, holds it back until the
-//! node's [level](super::level_check) is known, and shows the mark of the answer to the [`Guard`].
+//! node's [level](super::level_check) is known, and shows the answer to the [`Guard`] and the [`Balancer`].
 
 use std::{
     error::Error as _,
@@ -12,19 +12,20 @@ use std::{
 };
 
 use futures::future::BoxFuture;
-use quorate_proto::cluster::MARK;
+use quorate_proto::{REDIRECT, cluster::MARK};
 use tonic::{
     TimeoutExpired,
     body::Body,
     codegen::{
         Service, StdError,
-        http::{HeaderMap, Request, Response},
+        http::{HeaderMap, HeaderValue, Request, Response},
     },
     transport::Channel,
 };
 
 use super::{
     Endpoint,
+    balancer::Balancer,
     guard::Guard,
     level_check::{LevelCheck, Release},
 };
@@ -61,6 +62,7 @@ pub(super) struct AuthorizedChannel {
     pub(super) to: Endpoint,
     pub(super) attempt: Attempt,
     pub(super) guard: Arc<Guard>,
+    pub(super) balancer: Arc<Balancer>,
 }
 
 impl Service<Request<Body>> for AuthorizedChannel {
@@ -73,33 +75,53 @@ impl Service<Request<Body>> for AuthorizedChannel {
         Poll::Ready(Ok(()))
     }
 
-    fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let Self { mut channel, check, oldest_release, to, attempt, guard } = self.clone();
+    fn call(&mut self, request: Request<Body>) -> Self::Future {
+        let this = self.clone();
         Box::pin(async move {
-            let mark = guard.admit(&to).await?;
-            let add_credentials = |headers: &mut HeaderMap| {
-                if let Some(mark) = &mark {
-                    headers.insert(MARK, mark.clone());
+            let watch = this.balancer.watch(&this.to);
+            let response = this.send(request).await;
+            match (watch, &response) {
+                (None, _) => {}
+                (Some(watch), Ok(response)) => watch.answered(response.headers()),
+                (Some(watch), Err(error)) => {
+                    watch
+                        .failed(error.downcast_ref::<Error>().is_some_and(Error::is_wrong_cluster));
                 }
-                attempt.shown.add_to(headers);
-            };
-            let needed = oldest_release.needed_for(request.uri().path());
-            if !check.has_passed(needed) {
-                let mut credentials = HeaderMap::new();
-                add_credentials(&mut credentials);
-                Box::pin(check.run(channel.clone(), credentials, needed)).await?;
             }
-            add_credentials(request.headers_mut());
-            poll_fn(|context| channel.poll_ready(context)).await?;
-            attempt.is_sent.store(true, Ordering::Relaxed);
-            let response = channel.call(request).await.inspect_err(|error| {
-                // A retry can begin before the broken connection is dropped.
-                if !error.source().is_some_and(|cause| cause.is::<TimeoutExpired>()) {
-                    check.forget();
-                }
-            })?;
-            guard.observe(&to, mark.as_ref(), response.headers());
-            Ok(response)
+            response
         })
+    }
+}
+
+impl AuthorizedChannel {
+    async fn send(self, mut request: Request<Body>) -> Result<Response<Body>, StdError> {
+        let Self { mut channel, check, oldest_release, to, attempt, guard, balancer } = self;
+        let mark = guard.admit(&to).await?;
+        let add_credentials = |headers: &mut HeaderMap| {
+            if let Some(mark) = &mark {
+                headers.insert(MARK, mark.clone());
+            }
+            attempt.shown.add_to(headers);
+        };
+        let needed = oldest_release.needed_for(request.uri().path());
+        if !check.has_passed(needed) {
+            let mut credentials = HeaderMap::new();
+            add_credentials(&mut credentials);
+            Box::pin(check.run(channel.clone(), credentials, needed)).await?;
+        }
+        add_credentials(request.headers_mut());
+        if !balancer.needs_forwarding() {
+            request.headers_mut().insert(REDIRECT, HeaderValue::from_static("true"));
+        }
+        poll_fn(|context| channel.poll_ready(context)).await?;
+        attempt.is_sent.store(true, Ordering::Relaxed);
+        let response = channel.call(request).await.inspect_err(|error| {
+            // A retry can begin before the broken connection is dropped.
+            if !error.source().is_some_and(|cause| cause.is::<TimeoutExpired>()) {
+                check.forget();
+            }
+        })?;
+        guard.observe(&to, mark.as_ref(), response.headers());
+        Ok(response)
     }
 }

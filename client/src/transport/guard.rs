@@ -114,6 +114,16 @@ impl Guard {
         self.state.lock().expect("nothing panics while holding it")
     }
 
+    pub(super) fn is_configured(&self, to: &Endpoint) -> bool {
+        self.configured.contains(to)
+    }
+
+    /// Whether a node of the client's cluster answers at this address.
+    pub(super) async fn is_member(&self, to: &Endpoint) -> bool {
+        let mark = self.state().mark.clone();
+        matches!(self.ask(to, mark.as_ref()).await, Ok(Found::Same(_)))
+    }
+
     /// Returns the mark for a call to `to`. After an error, the call must not be sent.
     pub(super) async fn admit(self: &Arc<Self>, to: &Endpoint) -> Result<Option<HeaderValue>> {
         {

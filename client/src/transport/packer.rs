@@ -4,12 +4,11 @@
 //! ([`Batch::sent_as`](crate::Batch::sent_as)); only one of the two is sent.
 
 use bytes::Bytes;
-use futures::{Stream, StreamExt};
 use quorate_packing::pack;
-use quorate_proto::v1::{self as wire, AppendPart};
-use tokio_stream::wrappers::UnboundedReceiverStream;
-
-use super::Requests;
+use quorate_proto::{
+    rpc::AnyRequest,
+    v1::{self as wire, AppendPart},
+};
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Packer {
@@ -22,7 +21,7 @@ impl Packer {
     }
 
     /// Leaves each part with one form of its batch.
-    pub(super) fn choose_forms(self, parts: &mut [AppendPart]) {
+    fn choose_forms(self, parts: &mut [AppendPart]) {
         for part in parts.iter_mut().filter(|part| !part.batch.is_empty()) {
             let offered = part.packed.take();
             if !self.enabled || is_for_table(part) {
@@ -35,17 +34,18 @@ impl Packer {
         }
     }
 
-    /// Returns the requests to send on a stream.
-    pub(super) fn stream(
-        self,
-        requests: Requests,
-    ) -> impl Stream<Item = wire::AppendStreamRequest> + Send {
-        UnboundedReceiverStream::new(requests).map(move |mut request| {
-            if let Some(append) = &mut request.append {
+    /// The same for the batches of any request.
+    pub(super) fn choose_forms_in(self, request: &mut AnyRequest) {
+        match request {
+            AnyRequest::Append(append)
+            | AnyRequest::AppendStream(wire::AppendStreamRequest {
+                append: Some(append), ..
+            }) => {
                 self.choose_forms(append.part.as_mut_slice());
             }
-            request
-        })
+            AnyRequest::AppendMulti(append) => self.choose_forms(&mut append.parts),
+            _ => {}
+        }
     }
 }
 

@@ -10,7 +10,7 @@
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
-use prost::Message;
+use quorate_proto::rpc::AnyAnswer;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
 use super::{
@@ -37,16 +37,17 @@ const _: () = assert!(
 );
 
 /// Moves `answers` through a queue. `may_hold_back`: for streams of large messages.
-pub(super) fn queued<T, S>(
+pub(super) fn queued<S>(
     to: &Endpoint,
     mut answers: S,
     may_hold_back: Option<Arc<Semaphore>>,
-) -> Answers<T>
+) -> Answers<AnyAnswer>
 where
-    T: Message + 'static,
-    S: Stream<Item = Result<T>> + Send + Unpin + 'static,
+    S: Stream<Item = Result<AnyAnswer>> + Send + Unpin + 'static,
 {
-    let (queue, taken) = mpsc::unbounded_channel::<(Result<T>, Option<OwnedSemaphorePermit>)>();
+    // The answers are in boxes, because even an empty queue has space for 32 of them.
+    let (queue, taken) =
+        mpsc::unbounded_channel::<(Result<Box<AnyAnswer>>, Option<OwnedSemaphorePermit>)>();
     let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));
     let to = to.clone();
     runtime::spawn(async move {
@@ -56,7 +57,8 @@ where
                 () = queue.closed() => return,
             };
             let Some(answer) = answer else { return };
-            let bytes = answer.as_ref().map_or(0, Message::encoded_len) + OVERHEAD_BYTES;
+            let bytes = answer.as_ref().map_or(0, AnyAnswer::encoded_len) + OVERHEAD_BYTES;
+            let answer = answer.map(Box::new);
             let bytes = u32::try_from(bytes.min(QUEUE_BYTES)).expect("the bound is below 4 GiB");
             if let Ok(permit) = capacity.clone().try_acquire_many_owned(bytes) {
                 if queue.send((answer, Some(permit))).is_err() {
@@ -83,7 +85,7 @@ where
     });
     Box::pin(futures::stream::unfold(taken, |mut taken| async {
         let (answer, _room) = taken.recv().await?;
-        Some((answer, taken))
+        Some((answer.map(|answer| *answer), taken))
     }))
 }
 
@@ -93,12 +95,12 @@ mod tests {
 
     use super::*;
 
-    fn messages(count: usize, bytes: usize) -> impl Stream<Item = Result<ReadResponse>> + Unpin {
+    fn messages(count: usize, bytes: usize) -> impl Stream<Item = Result<AnyAnswer>> + Unpin {
         let message = ReadResponse { position: vec![7; bytes].into(), ..Default::default() };
-        futures::stream::iter((0..count).map(move |_| Ok(message.clone())))
+        futures::stream::iter((0..count).map(move |_| Ok(message.clone().into())))
     }
 
-    async fn count(mut answers: Answers<ReadResponse>) -> (usize, Option<Error>) {
+    async fn count(mut answers: Answers<AnyAnswer>) -> (usize, Option<Error>) {
         let mut count = 0;
         while let Some(answer) = answers.next().await {
             match answer {

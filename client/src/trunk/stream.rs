@@ -40,7 +40,7 @@ impl Stream {
         let opening = {
             let transport = transport.clone();
             let to = to.clone();
-            async move { transport.append_stream(&to, sent, QUIET).await }
+            async move { transport.duplex(&to, sent, QUIET).await }
         };
         let transport = transport.clone();
         let to = to.clone();
@@ -89,7 +89,7 @@ impl State {
         // If the stream has ended, an event says why.
         let Some(requests) = &self.requests else { return };
         let tag = self.answers + self.unanswered.len() as u64;
-        let _ = requests.send(wire::AppendStreamRequest { tag, append });
+        let _ = requests.send(wire::AppendStreamRequest { tag, append, redirect: false });
         if self.unanswered.is_empty() {
             self.alive = runtime::now();
         }

@@ -6,14 +6,11 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::UnboundedReceiverStream;
 
 use super::{stream::QUIET, *};
-use crate::{
-    errors::{Effect, Error, Result},
-    transport::Requests,
-};
+use crate::errors::{Effect, Error, Result};
 
 /// The node's end of a stream.
 struct Served {
-    requests: Requests,
+    requests: mpsc::UnboundedReceiver<wire::AppendStreamRequest>,
     answers: mpsc::UnboundedSender<Result<wire::AppendStreamResponse>>,
 }
 
@@ -55,7 +52,7 @@ impl Node {
 }
 
 fn request(tag: u64) -> wire::AppendStreamRequest {
-    wire::AppendStreamRequest { tag, append: None }
+    wire::AppendStreamRequest { tag, append: None, redirect: false }
 }
 
 /// The tag of the next answer, or the effect of the error that has ended the stream.

@@ -5,8 +5,7 @@ use std::{
     time::Duration,
 };
 
-use async_trait::async_trait;
-use quorate_client::{Client, Effect, Endpoint, Error, Transport};
+use quorate_client::{Client, Effect, Endpoint, Error};
 use quorate_proto::{route::group_of, v1 as wire};
 use tokio::time::{Instant, sleep};
 
@@ -16,8 +15,12 @@ const TRIM_TAKES: Duration = Duration::from_secs(8);
 /// The groups that each node can't serve.
 struct Nodes(Mutex<[&'static [u32]; 3]>);
 
-#[async_trait]
-impl Transport for Nodes {
+crate::sdk::fake::transport!(Nodes {
+    call ListLogs => list_logs;
+    call TrimLog => trim_log;
+});
+
+impl Nodes {
     async fn list_logs(
         &self,
         to: &Endpoint,

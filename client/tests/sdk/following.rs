@@ -8,7 +8,7 @@ use std::{
 
 use futures::StreamExt;
 use quorate_client::{
-    Answers, Bookmark, Client, Consistency, Endpoint, Error, ErrorKind, Position, Transport,
+    Answers, Bookmark, Client, Consistency, Endpoint, Error, ErrorKind, Position,
     table::{Cache, FollowEvent, Follower, Table},
 };
 use quorate_proto::v1::{self as wire, ReadResponse, ScanTableResponse, read_from::From};
@@ -29,8 +29,13 @@ struct Script {
     end: Mutex<u64>,
 }
 
-#[tonic::async_trait]
-impl Transport for Script {
+crate::sdk::fake::transport!(Script {
+    call GetKeys => get_keys;
+    stream ScanTable => scan_table;
+    stream Tail => tail;
+});
+
+impl Script {
     async fn scan_table(
         &self,
         _: &Endpoint,

@@ -10,6 +10,7 @@ mod breaker;
 mod calls;
 mod cluster;
 mod done;
+mod fake;
 mod following;
 mod forgotten;
 mod lanes;

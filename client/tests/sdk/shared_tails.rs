@@ -10,10 +10,13 @@ use std::{
 
 use futures::{StreamExt, stream};
 use quorate_client::{Answers, Client, Endpoint, Result, TailEvent, Transport};
-use quorate_proto::v1 as wire;
-use tokio::{sync::mpsc::UnboundedReceiver, time::sleep};
+use quorate_proto::{
+    rpc::{AnyAnswer, AnyRequest, Requests},
+    v1 as wire,
+};
+use tokio::time::sleep;
 
-use crate::sdk::cluster::Cluster;
+use crate::sdk::{cluster::Cluster, fake::unsupported};
 
 /// Ages also depend on the wall clock, so the test's times are far apart.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -32,22 +35,27 @@ fn header(tag: u64) -> wire::TailAnswer {
 
 #[async_trait::async_trait]
 impl Transport for QuietNode {
-    async fn tail_many(
+    async fn call_any(&self, _: &Endpoint, request: AnyRequest, _: Duration) -> Result<AnyAnswer> {
+        Err(unsupported(request.method()))
+    }
+
+    async fn stream_any(
         &self,
         _: &Endpoint,
-        requests: UnboundedReceiver<wire::TailManyRequest>,
+        requests: Requests,
         _: Duration,
-    ) -> Result<Answers<wire::TailManyResponse>> {
+    ) -> Result<Answers<AnyAnswer>> {
         self.streams.fetch_add(1, Ordering::Relaxed);
         let state = (requests, Vec::new());
         let messages = stream::unfold(state, |(mut requests, mut all)| async move {
             let mut first_due = 0;
-            if let Ok(request) = tokio::time::timeout(INTERVAL, requests.recv()).await {
+            if let Ok(request) = tokio::time::timeout(INTERVAL, requests.next()).await {
+                let AnyRequest::TailMany(request) = request? else { panic!("another RPC") };
                 first_due = all.len();
-                all.extend(request?.open.iter().map(|tail| header(tail.tag)));
+                all.extend(request.open.iter().map(|tail| header(tail.tag)));
             }
             let answers = all[first_due..].to_vec();
-            Some((Ok(wire::TailManyResponse { answers }), (requests, all)))
+            Some((Ok(wire::TailManyResponse { answers }.into()), (requests, all)))
         });
         Ok(messages.boxed())
     }

@@ -2,14 +2,17 @@
 
 use std::{sync::Arc, time::Duration};
 
-use quorate_client::{Client, Endpoint, Error, ErrorKind, Result, Transport};
+use quorate_client::{Client, Endpoint, Error, ErrorKind, Result};
 use quorate_proto::v1 as wire;
 
 /// The node at port 1 is silent, and the other one leads.
 struct FirstIsSilent;
 
-#[async_trait::async_trait]
-impl Transport for FirstIsSilent {
+crate::sdk::fake::transport!(FirstIsSilent {
+    call TrimLog => trim_log;
+});
+
+impl FirstIsSilent {
     async fn trim_log(
         &self,
         to: &Endpoint,

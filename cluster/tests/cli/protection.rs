@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use quorate_client::{Client, Endpoint, ServiceKind, Shortfall, Transport};
+use quorate_client::{Client, Endpoint, ServiceKind, Shortfall};
 use quorate_proto::admin::v1::{ReportServiceRequest, ServiceReport};
 use serde_json::{Value, json};
 
@@ -42,7 +42,7 @@ fn send(cluster: &Cluster, report: &ServiceReport) {
     let request = ReportServiceRequest { report: Some(report.clone()) };
     let sent = block_on(async {
         let transport = Client::builder().endpoints([node.as_str()]).build_transport()?;
-        transport.report_service(&node, request, TIMEOUT).await
+        transport.call(&node, request, TIMEOUT).await
     });
     sent.expect("the report is accepted");
 }

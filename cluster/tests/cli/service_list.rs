@@ -1,6 +1,6 @@
 //! `quorate status` and the status page list the services that run.
 
-use quorate_client::{Client, ClientBuilder, Endpoint, Error, ErrorKind, ServiceKind, Transport};
+use quorate_client::{Client, ClientBuilder, Endpoint, Error, ErrorKind, ServiceKind};
 use quorate_local::Process;
 use quorate_proto::admin::v1::{ReportServiceRequest, ServiceReport};
 use serde_json::{Value, json};
@@ -30,9 +30,7 @@ fn report_once(cluster: &Cluster, caller: ClientBuilder, name: &str) -> Result<(
     let request = ReportServiceRequest { report: Some(report) };
     let node = Endpoint::new(&format!("https://{}", cluster.address(1))).expect("an address");
     let caller = caller.ca_file(cluster.path("certs/ca.pem")).endpoints([node.as_str()]);
-    block_on(async {
-        caller.build_transport()?.report_service(&node, request, TIMEOUT).await.map(drop)
-    })
+    block_on(async { caller.build_transport()?.call(&node, request, TIMEOUT).await.map(drop) })
 }
 
 #[test]

@@ -136,7 +136,7 @@ mod tests {
     fn a_part_that_is_sent_in_pieces_keeps_all_its_records() {
         let request = |part| {
             let append = AppendRequest { part: Some(part), ..Default::default() };
-            AppendStreamRequest { tag: 3, append: Some(append) }
+            AppendStreamRequest { tag: 3, append: Some(append), redirect: false }
         };
         let pieces = ["1", "2"].map(|value| request(with_records(&[value])).encode_to_vec());
         assert_eq!(request(with_batch(&["1", "2"])), decoded(&pieces.concat()));

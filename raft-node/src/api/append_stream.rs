@@ -4,14 +4,24 @@
 //! order. A stream may have [`WINDOW_BYTES`] unanswered. Beyond that it is not read, and HTTP/2
 //! flow control makes the client wait. The limit of the whole node refuses instead
 //! (RESOURCE_EXHAUSTED, effect NONE).
+//!
+//! Appends that are forwarded keep their order too. When those of a group begin to go to another node, the stream waits
+//! until all earlier ones are answered.
 
-use std::{future::poll_fn, pin::Pin, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    future::poll_fn,
+    pin::{Pin, pin},
+    sync::Arc,
+    task::Poll,
+    time::Duration,
+};
 
-use futures::Stream;
+use futures::{Stream, poll};
 use quorate_proto::v1::{
     AppendStreamRequest, AppendStreamResponse, append_stream_response::Result as Answer,
 };
-use quorate_state_machine::{command::Append, outcome::Appended};
+use quorate_state_machine::{command::Append, outcome::Appended, types::GroupId};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tonic::{Status, Streaming};
 
@@ -20,10 +30,15 @@ use super::{
     append::{self, Acknowledge, copies},
     context::{Context, Deadline, LastCall},
     errors::ApiError,
+    relay::{
+        Errand,
+        appends::{Forwarded, LeaderStreams},
+        writes,
+    },
     request_stream::RequestStream,
     submitted::Submitted,
 };
-use crate::{connections::Backlog, runtime};
+use crate::{connections::Backlog, member::NodeId, runtime};
 
 /// Unanswered bytes of one stream. Batches count with their plain size, as in admission.
 const WINDOW_BYTES: usize = 8 * 1024 * 1024;
@@ -40,6 +55,27 @@ enum Pending {
     Refused(Box<ApiError>),
     /// Waiting for its outcome.
     Waiting(Waiting),
+    /// Waiting for the leader's answer.
+    Forwarded(Box<Forwarded>),
+}
+
+/// Where the appends of one stream go.
+struct Routes {
+    window: Arc<Semaphore>,
+    leaders: LeaderStreams,
+    /// The node that has got the last append of each group.
+    last: BTreeMap<GroupId, NodeId>,
+}
+
+impl Routes {
+    /// Waits until an append to `node` can't overtake an earlier one of its group. `held` is the append's own part of
+    /// the window.
+    async fn turn_to(&mut self, group: GroupId, node: NodeId, held: u32) {
+        if self.last.insert(group, node).is_some_and(|last| last != node) {
+            let others = self.window.acquire_many(WINDOW_BYTES as u32 - held).await;
+            drop(others.expect("the window is never closed"));
+        }
+    }
 }
 
 struct Waiting {
@@ -97,6 +133,8 @@ async fn accept(
     answers: mpsc::UnboundedSender<InFlight>,
 ) {
     let window = Arc::new(Semaphore::new(WINDOW_BYTES));
+    let mut routes =
+        Routes { window: window.clone(), leaders: LeaderStreams::default(), last: BTreeMap::new() };
     while let Some(request) = poll_fn(|waker| requests.poll_next(waker)).await {
         let tag = request.tag;
         let part = request.append.as_ref().and_then(|append| append.part.as_ref());
@@ -112,10 +150,15 @@ async fn accept(
                 permit.expect("the window is never closed")
             }
         };
-        let pending = match submit(&context, &credentials, request).await {
-            Ok(submitted) => submitted,
-            Err(error) => Pending::Refused(Box::new(error)),
+        let mut submitting = pin!(submit(&context, &credentials, &mut routes, request, cost));
+        let submitted = match poll!(submitting.as_mut()) {
+            Poll::Ready(submitted) => submitted,
+            Poll::Pending => {
+                requests.pause();
+                submitting.await
+            }
         };
+        let pending = submitted.unwrap_or_else(|error| Pending::Refused(Box::new(error)));
         if answers.send(InFlight::Request { tag, pending, _window: permit }).is_err() {
             return;
         }
@@ -132,17 +175,28 @@ async fn accept(
 async fn submit(
     context: &Context,
     credentials: &Credentials,
+    routes: &mut Routes,
     request: AppendStreamRequest,
+    cost: u32,
 ) -> Result<Pending, ApiError> {
     let longest = Deadline::default_for_streams();
-    let caller = context.access.admit(context, credentials, &request, longest).await?;
-    let append = request.append.ok_or_else(|| ApiError::invalid("the request has no `append`"))?;
-    let acknowledge = Acknowledge { ack: copies::level(append.ack)?, receipt: append.receipt };
-    let wire = append.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;
-    let deadline = match append.timeout_ms {
+    let mut caller = context.access.admit(context, credentials, &request, longest).await?;
+    caller.wants_redirects = request.redirect;
+    let deadline = match request.append.as_ref().map_or(0, |append| append.timeout_ms) {
         0 => longest,
         ms => Deadline::after_progress(Duration::from_millis(ms).min(longest.left())),
     };
+    if let Some(to) = writes::destination(context, &caller, &request) {
+        routes.turn_to(to.group, to.leader.id, cost).await;
+        let forwarded =
+            routes.leaders.send(Errand::new(context, &caller, deadline), to, request)?;
+        return Ok(Pending::Forwarded(Box::new(forwarded)));
+    }
+    let append = request.append.ok_or_else(|| ApiError::invalid("the request has no `append`"))?;
+    let acknowledge = Acknowledge { ack: copies::level(append.ack)?, receipt: append.receipt };
+    let wire = append.part.ok_or_else(|| ApiError::invalid("the append has no part"))?;
+    let group = GroupId(context.replicas.layout().group_of(&wire.log));
+    routes.turn_to(group, context.node_id, cost).await;
     let (group, part) = append::part(context, wire)?;
     context.await_writable(group, deadline).await?;
     let (bytes, started) = (part.batch.body.plain_len(), runtime::now());
@@ -158,6 +212,11 @@ async fn answer(
 ) -> Result<quorate_proto::v1::AppendResponse, ApiError> {
     match pending {
         Pending::Refused(error) => Err(*error),
+        Pending::Forwarded(forwarded) => tokio::select! {
+            biased;
+            answer = forwarded.answer() => answer,
+            () = last_call.over() => Err(ApiError::stopped_waiting()),
+        },
         Pending::Waiting(waiting) => {
             let Waiting { submitted, rules, mut deadline, bytes, started, acknowledge } = waiting;
             let group = submitted.group;

@@ -25,7 +25,6 @@ use super::{
     disk_space,
     drain::Drained,
     errors::{self, ApiError},
-    forward::Forwarder,
     position::Position,
     presence::Services,
     read::ArchiveReads,
@@ -128,9 +127,7 @@ pub struct Context {
     pub drained: Drained,
     /// Refuses appends while disks are nearly full.
     pub disk: DiskAdmission,
-    /// Forwards reads to leaders.
-    pub forwarder: Forwarder,
-    /// Relays the reads of groups that run elsewhere.
+    /// Passes calls on to other nodes.
     pub relay: Relay,
     /// The copies that other leaders have counted.
     pub receipts: Receipts,

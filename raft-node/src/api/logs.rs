@@ -18,14 +18,13 @@ use quorate_state_machine::{
     read::LogRange,
     types::{GroupId, Incarnation, LogName, Offset, WriterEpoch},
 };
-use tonic::Status;
 
 use super::{
     access::Caller,
     append, attributes,
     context::{Context, Deadline},
     errors::ApiError,
-    forward, read,
+    read,
     relay::{Errand, Listed, Listing, MAX_ANSWER_BYTES},
     retention, tables,
 };
@@ -207,22 +206,8 @@ pub(super) async fn set_read_level(
     Ok(SetReadLevelResponse { position, stamp, log: Some(info(group, &log)) })
 }
 
-pub(super) async fn describe(
-    context: &Context,
-    request: DescribeLogRequest,
-    deadline: Deadline,
-) -> Result<DescribeLogResponse, Status> {
-    match describe_here(context, request.clone(), deadline).await {
-        Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
-            let (_, group) = context.locate(&request.name)?;
-            forward::describe(context, group, request, deadline, error).await
-        }
-        answer => Ok(answer?),
-    }
-}
-
 /// Answers from this replica.
-pub(super) async fn describe_here(
+pub(super) async fn describe(
     context: &Context,
     request: DescribeLogRequest,
     deadline: Deadline,

@@ -6,7 +6,7 @@
 //! - `submitted`: the wait for a command's outcome.
 //! - `append`, `append_stream`, `logs`, `attributes`, `retention`, `cursors`, `cursor_list`, `idle_claims`, `read`: the calls of clients; `append::copies`
 //!   waits for more than a quorum, and `receipts` names the copies;
-//!   `forward` sends reads to a leader, and `relay` to a node that has their group.
+//!   `relay` passes calls on to the node that can serve them.
 //! - `status`, `recent`, `digests`, `members`, `goals`, `levels`, `leadership`, `drain`, `splits`, `placement`: the operators' calls; `join`: that of a new node.
 //! - `presence`: which gateways, archivers and mirrors have reported to this node.
 //! - `intake`: checks, unpacks and packs the batches of appends and copies.
@@ -39,7 +39,6 @@ mod disk_space;
 pub mod drain;
 pub mod entrance;
 pub mod errors;
-pub mod forward;
 mod goals;
 pub mod health;
 mod idle_claims;

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use quorate_proto::{
     route::LOCK_PREFIX,
     v1::{self as wire, log_service_server::LogService},
@@ -16,9 +17,9 @@ use super::{
     access::{Credentials, Need, Needs, needs},
     answers::Held,
     append, append_stream, assignments, attributes,
-    context::{Context, Deadline, open, open_stream, unary},
-    cursor_list, cursors, forward, logs, metadata, read,
-    relay::reads as relay,
+    context::{Context, Deadline, open, open_stream},
+    cursor_list, cursors, logs, metadata, read,
+    relay::{Errand, reads as relay, unmet, writes},
     retention, tables,
 };
 use crate::connections::{Backlog, ClientInfo};
@@ -51,9 +52,31 @@ fn announcing<T>(header: &'static str, answers: T) -> Response<T> {
     response
 }
 
+/// Implements the RPCs that only a leader can answer, like [`unary`](super::context::unary).
+macro_rules! at_leader {
+    ($($rpc:ident($request:ident) -> $response:ident = $handler:path;)+) => {
+        $(fn $rpc<'service: 'call, 'call>(
+            &'service self,
+            request: Request<wire::$request>,
+        ) -> BoxFuture<'call, Result<Response<wire::$response>, Status>>
+        where
+            Self: 'call,
+        {
+            Box::pin(async move {
+                let context = &*self.context;
+                let (caller, request, deadline) = open(context, request).await?;
+                if let Some(to) = writes::destination(context, &caller, &request) {
+                    return writes::forward(Errand::new(context, &caller, deadline), to, request).await;
+                }
+                Ok(Response::new($handler(context, caller, request, deadline).await?))
+            })
+        })+
+    };
+}
+
 #[tonic::async_trait]
 impl LogService for Logs {
-    unary! {
+    at_leader! {
         create_log(CreateLogRequest) -> CreateLogResponse = logs::create;
         trim_log(TrimLogRequest) -> TrimLogResponse = logs::trim;
         delete_log(DeleteLogRequest) -> DeleteLogResponse = logs::delete;
@@ -81,8 +104,15 @@ impl LogService for Logs {
         if let Some(group) = relay::elsewhere(&self.context, request.get_ref()) {
             return relay::unary(&self.context, group, request).await;
         }
-        let (_, request, deadline) = open(&self.context, request).await?;
-        let answer = logs::describe(&self.context, request, deadline).await?;
+        let (credentials, request, deadline) = open_stream(&self.context, request).await?;
+        let answer = match logs::describe(&self.context, request.clone(), deadline).await {
+            Err(error) if unmet::applies(request.consistency.as_ref(), &error) => {
+                Box::pin(unmet::forward(&self.context, &credentials, request, deadline, error))
+                    .await?
+                    .0
+            }
+            answer => answer?,
+        };
         let metadata = metadata::of(answer.header.as_slice());
         Ok(with_metadata(answer, metadata))
     }
@@ -171,8 +201,10 @@ impl LogService for Logs {
         let (credentials, request, deadline) = open_stream(&self.context, request).await?;
         let found = read::get_within(&self.context, &credentials, &request, deadline).await;
         let (answer, held) = match found {
-            Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
-                (forward::get(&self.context, request, deadline, error).await?, Held::default())
+            Err(error) if unmet::applies(request.consistency.as_ref(), &error) => {
+                let forwarded =
+                    unmet::forward(&self.context, &credentials, request, deadline, error);
+                (Box::pin(forwarded).await?.0, Held::default())
             }
             found => found?,
         };
@@ -235,7 +267,7 @@ needs! {
     wire::SetAttributesRequest => Configure on name;
     wire::EndProducerRequest => Append on log;
     wire::ReadRequest => View on log, only_reads;
-    wire::TailRequest => View on log, is_relayed;
+    wire::TailRequest => View on log;
     wire::GetKeysRequest => View on log, only_reads;
     wire::ScanTableRequest => View on log, only_reads;
     wire::SetTableLimitsRequest => Configure on name;

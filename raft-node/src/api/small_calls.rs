@@ -11,7 +11,8 @@ use super::{
     context::{Context, Deadline},
     cursors,
     errors::ApiError,
-    forward, logs, relay,
+    logs,
+    relay::{self, unmet, writes},
 };
 
 pub(super) async fn answer(
@@ -27,7 +28,7 @@ pub(super) async fn answer(
         ($handler:path, $request:ident) => {{
             context.access.admit(context, credentials, &$request, deadline).await?;
             if relay::reads::elsewhere(context, &$request).is_some()
-                || forward::requested($request.consistency.as_ref())
+                || unmet::requested($request.consistency.as_ref())
             {
                 return Ok(Answer::CallRead(CallRead::Forward.into()));
             }
@@ -37,6 +38,9 @@ pub(super) async fn answer(
     macro_rules! write {
         ($handler:path, $request:ident) => {{
             let caller = context.access.admit(context, credentials, &$request, deadline).await?;
+            if writes::destination(context, &caller, &$request).is_some() {
+                return Ok(Answer::CallRead(CallRead::Forward.into()));
+            }
             Box::pin($handler(context, caller, $request, deadline)).await?
         }};
     }
@@ -45,7 +49,7 @@ pub(super) async fn answer(
         return Ok(Answer::CallRead(CallRead::Unspecified.into()));
     };
     let response = match request {
-        Request::DescribeLog(request) => Response::DescribeLog(read!(logs::describe_here, request)),
+        Request::DescribeLog(request) => Response::DescribeLog(read!(logs::describe, request)),
         Request::DescribeCursors(request) => {
             Response::DescribeCursors(read!(cursors::describe, request))
         }

@@ -28,7 +28,7 @@ impl Admin {
         let each: Vec<_> = replicas.iter().map(|replica| self.group_status(replica)).collect();
         // All at once, so that one probe brings all proofs.
         let groups = futures::future::try_join_all(each).await?;
-        let forward = context.forwarder.limits();
+        let forward = &context.relay.limits;
         let reads = context.metrics.reads().into_iter();
         let ports = context.access.ports(context);
         let open_ports = ports.iter().filter(|port| port.is_open());

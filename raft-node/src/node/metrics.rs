@@ -52,7 +52,7 @@ impl Collect for NodeVitals {
         scrape.set(Name::Groups, &[], u64::from(self.context.replicas.group_count()));
         scrape.set(Name::AdmissionInFlight, &[], self.context.admission.in_flight_bytes());
         scrape.set(Name::AdmissionLimit, &[], self.context.admission.limit_bytes());
-        let forward = self.context.forwarder.limits();
+        let forward = &self.context.relay.limits;
         scrape.set(Name::ReadForwardInFlight, &[], forward.in_flight() as u64);
         scrape.set(Name::ReadForwardLimit, &[], MAX_FORWARDED as u64);
         scrape.set(Name::ReadForwardOpen, &[], u64::from(forward.is_open()));

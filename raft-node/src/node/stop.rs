@@ -61,7 +61,7 @@ pub(super) async fn in_order(parts: RunningNode, servers: Servers) {
     let (admission, groups) = (&parts.context.admission, &running.collect::<Vec<_>>());
     Phases::new()
         .then("drain", DRAIN, || async {
-            while admission.in_flight_bytes() > 0 {
+            while admission.in_flight_bytes() + parts.context.relay.writes.in_flight_bytes() > 0 {
                 runtime::sleep(POLL).await;
             }
         })

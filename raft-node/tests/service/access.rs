@@ -20,8 +20,8 @@ use quorate_proto::{
     copy::v1::copy_service_client::CopyServiceClient,
     v1::{
         AppendConditions, AppendMultiRequest, AppendRequest, AppendStreamRequest, CreateLogRequest,
-        DescribeLogRequest, ErrorDetail, ErrorKind, Level, ListLogsRequest, OnUnmet, Producer,
-        ReadFrom, ReadManyRequest, ReadRequest, TaggedRead, TailRequest, TrimLogRequest,
+        DescribeLogRequest, ErrorDetail, ErrorKind, Level, ListLogsRequest, Producer, ReadFrom,
+        ReadManyRequest, ReadRequest, TaggedRead, TailRequest, TrimLogRequest,
         append_stream_response, read_answer, read_from::From,
     },
 };
@@ -29,15 +29,7 @@ use quorate_raft_node::runtime;
 use sha2::{Digest, Sha256};
 use tonic::{Request, Status};
 
-use super::{
-    all,
-    cluster::{Cluster, detail},
-    create,
-    levels::consistency,
-    part,
-    proxy::Proxy,
-    refused,
-};
+use super::{all, cluster::Cluster, create, part, proxy::Proxy, refused};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -143,7 +135,8 @@ async fn rules_hold_for_each_part_of_a_request() {
     );
 
     // Streams: one request is refused, the others are not.
-    let request = |tag, log| AppendStreamRequest { tag, append: Some(append(log)) };
+    let request =
+        |tag, log| AppendStreamRequest { tag, append: Some(append(log)), redirect: false };
     let requests = tokio_stream::iter([request(1, "prices"), request(2, "orders/eu")]);
     let mut answers = logs.append_stream(by("billing", requests)).await.unwrap().into_inner();
     let first = answers.message().await.unwrap().unwrap().result.unwrap();
@@ -294,7 +287,8 @@ async fn a_revocation_ends_what_runs_and_holds_on_every_node() {
     let answers = cluster.logs(leader).append_stream(by("billing", queue)).await;
     let mut answers = answers.expect("it may").into_inner();
     let mut send = async || {
-        let request = AppendStreamRequest { tag: 1, append: Some(append("orders/eu")) };
+        let request =
+            AppendStreamRequest { tag: 1, append: Some(append("orders/eu")), redirect: false };
         requests.send(request).expect("the stream is open");
         answers.message().await.unwrap().expect("an answer").result.expect("a result")
     };
@@ -444,28 +438,6 @@ async fn a_rule_is_about_a_name_or_what_is_below_a_border() {
     // No log has a name that would be a pattern.
     let new = CreateLogRequest { name: "b/*".to_owned(), ..CreateLogRequest::default() };
     refused(cluster.logs(leader).create_log(by("root", new)).await, ErrorKind::Invalid);
-}
-
-/// The leader would have to trust another node about the reader's identity.
-#[tokio::test]
-async fn reads_are_not_forwarded_in_the_name_of_others() {
-    // No election while the leader is stopped for a moment.
-    let (cluster, leader) =
-        closed("[raft]\nelection_min_ms = 10000\nelection_max_ms = 12000").await;
-    let follower = (leader + 1) % 3;
-    cluster.pause(leader);
-    let forward = Some(consistency(Level::Linearizable, None, OnUnmet::Forward));
-    let read = ReadRequest { consistency: forward, ..all("orders/eu", Level::Linearizable) };
-    let mut read = by("billing", read);
-    read.set_timeout(Duration::from_secs(4));
-    let refusal = cluster.logs(follower).read(read).await.expect_err("the leader is stopped");
-    cluster.resume(leader);
-    assert!(
-        detail(&refusal).message.contains("callers must authenticate to the leader"),
-        "{refusal:?}"
-    );
-    let answered = "quorate_read_forwarded_total{outcome=\"answered\"}";
-    assert_eq!(cluster.metric(follower, answered).await, 0.0);
 }
 
 #[tokio::test]

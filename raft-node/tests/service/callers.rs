@@ -55,7 +55,10 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("SetAttributes", wire::SetAttributesRequest { name: name(), ..Default::default() }),
         row("EndProducer", wire::EndProducerRequest { log: name(), ..Default::default() }),
         row("Append", append()),
-        row("AppendStream", wire::AppendStreamRequest { tag: 1, append: Some(append()) }),
+        row(
+            "AppendStream",
+            wire::AppendStreamRequest { tag: 1, append: Some(append()), redirect: false },
+        ),
         row("AppendMulti", wire::AppendMultiRequest { parts: vec![part()], ..Default::default() }),
         row("Claim", wire::ClaimRequest { log: name(), ..Default::default() }),
         row("Acknowledge", wire::AcknowledgeRequest { acknowledgement: Some(ack()) }),

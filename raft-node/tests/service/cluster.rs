@@ -129,6 +129,16 @@ impl Cluster {
         (this.started(settings).await, proxies)
     }
 
+    /// Starts nodes at whose advertised addresses for clients nothing listens.
+    pub async fn start_unreachable(nodes: usize) -> Self {
+        let mut this = Self::prepare(nodes);
+        for n in 0..nodes {
+            let [advertised] = this.builder.free_ports().expect("a free port");
+            this.builder.machines[n].node.advertise_client = format!("127.0.0.1:{advertised}");
+        }
+        this.started("").await
+    }
+
     /// Starts nodes whose advertised addresses for clients all lead to the port `to`.
     pub async fn start_advertising(nodes: usize, to: u16) -> (Self, Vec<Proxy>) {
         let mut this = Self::prepare(nodes);

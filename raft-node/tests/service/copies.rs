@@ -177,8 +177,11 @@ async fn a_leader_that_has_handed_over_gives_a_full_receipt() {
     create(&mut cluster.logs(leader), "l").await;
     cluster.kill((leader + 2) % 3);
     // The first append holds back the answer to the second for as long as this node leads.
-    let appends = [(0, Ack::All), (1, Ack::Quorum)]
-        .map(|(tag, ack)| AppendStreamRequest { tag, append: Some(request("v", ack)) });
+    let appends = [(0, Ack::All), (1, Ack::Quorum)].map(|(tag, ack)| AppendStreamRequest {
+        tag,
+        append: Some(request("v", ack)),
+        redirect: false,
+    });
     let answers = cluster.logs(leader).append_stream(tokio_stream::iter(appends)).await;
     let mut answers = answers.expect("a stream").into_inner();
     let applied =

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use quorate_local::until;
-use quorate_proto::v1::{AppendConditions, Effect, ErrorKind, Level};
+use quorate_proto::v1::{Effect, ErrorKind, Level};
 use quorate_raft_node::runtime;
 
 use super::{
-    all, append, append_if,
+    all, append, append_here,
     cluster::{Cluster, TIMEOUT},
     create, read, refused,
 };
@@ -53,7 +53,7 @@ async fn an_append_waits_for_a_successor_and_is_refused_if_there_is_none() {
     until(TIMEOUT, has_noticed).await.expect("its connection is refused");
 
     let logs = &mut cluster.logs(survivor);
-    let answer = append_if(logs, "a", &["held"], AppendConditions::default()).await;
+    let answer = append_here(logs, "a", &["held"]).await;
     assert_eq!(refused(answer, ErrorKind::NotLeader).effect(), Effect::None);
     assert!(before_kill.elapsed() >= HELD_FOR);
 }

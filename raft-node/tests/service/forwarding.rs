@@ -3,10 +3,12 @@
 
 use std::time::Duration;
 
-use quorate_proto::v1::{Effect, ErrorKind, Level, OnUnmet, TailRequest};
+use quorate_local::until;
+use quorate_proto::v1::{DescribeLogRequest, Effect, ErrorKind, Level, OnUnmet, TailRequest};
 use quorate_raft_node::runtime;
 
 use super::{
+    access::{by, change, principal},
     all, append,
     cluster::{Cluster, TIMEOUT, detail},
     create,
@@ -104,4 +106,24 @@ async fn a_replica_without_proof_asks_the_leader_within_limits() {
         assert!(began.elapsed() < TIMEOUT, "{refusal:?}");
     }
     assert_eq!(cluster.metric(follower, "quorate_read_forward_breaker_open").await, 0.0);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_is_forwarded_for_its_principal() {
+    let slow = "[raft]\nelection_min_ms = 10000\nelection_max_ms = 12000";
+    let (cluster, proxies) = Cluster::start_behind(3, slow, Proxy::start).await;
+    let leader = cluster.leader().await;
+    create(&mut cluster.logs(leader), "a").await;
+    let principals =
+        vec![principal("root", &[("admin", "*")]), principal("guest", &[("read", "a")])];
+    change(&cluster, leader, "nobody", principals, &[]).await.expect("the first principals");
+    let ask = async |consistency| {
+        let request = DescribeLogRequest { name: "a".to_owned(), consistency: Some(consistency) };
+        cluster.logs((leader + 1) % 3).describe_log(by("guest", request)).await
+    };
+    let proven = || ask(consistency(Level::Linearizable, None, OnUnmet::Wait));
+    until(TIMEOUT, proven).await.expect("the follower has the rules");
+    proxies[leader].cut().await;
+    let answer = ask(forwarded()).await.expect("the leader answers").into_inner();
+    assert_eq!(answer.header.expect("the leader's own").served_by, leader as u64 + 1);
 }

@@ -110,7 +110,7 @@ fn seeds() -> Vec<Bytes> {
     };
     let messages: Vec<Vec<u8>> = vec![
         append.encode_to_vec(),
-        wire::AppendStreamRequest { tag: 1, append: Some(append) }.encode_to_vec(),
+        wire::AppendStreamRequest { tag: 1, append: Some(append), redirect: false }.encode_to_vec(),
         wire::AppendMultiRequest {
             parts: vec![part.clone(), part],
             ack: 1,

@@ -10,7 +10,7 @@ use quorate_proto::{
 };
 
 use super::{
-    all, append, append_if,
+    all, append, append_here,
     cluster::{Cluster, TIMEOUT, detail},
     create, read, refused,
 };
@@ -82,7 +82,7 @@ async fn a_stalled_leader_hands_over_and_sends_its_callers_to_the_next_one() {
     let value = quorate_local::noise(0, 900_000);
     let mut acknowledged = 0;
     let failure = loop {
-        match append_if(logs, "a", &[&value], Default::default()).await {
+        match append_here(logs, "a", &[&value]).await {
             Ok(_) => acknowledged += 1,
             Err(status) => break detail(&status),
         }
@@ -95,7 +95,7 @@ async fn a_stalled_leader_hands_over_and_sends_its_callers_to_the_next_one() {
 
     readiness(&cluster, old, 503, "its disk is stalled").await;
     let sends_callers_on = async || {
-        let done = append_if(&mut logs.clone(), "a", &["y"], Default::default()).await;
+        let done = append_here(&mut logs.clone(), "a", &["y"]).await;
         let refusal = refused(done, ErrorKind::NotLeader);
         let status = cluster.admin(old).status(StatusRequest {}).await.expect("a status");
         let raises = |name| status.get_ref().alarms.iter().any(|alarm| alarm.name == name);

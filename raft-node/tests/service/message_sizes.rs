@@ -25,6 +25,7 @@ async fn a_log_of_small_batches_is_read_with_default_options() {
         AppendStreamRequest {
             tag: sequence,
             append: Some(AppendRequest { part, ..Default::default() }),
+            redirect: false,
         }
     });
     let mut answers =

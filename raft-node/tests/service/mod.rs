@@ -3,6 +3,7 @@
 mod access;
 mod alarms;
 mod answers;
+mod any_node;
 mod append_limit;
 mod appends;
 mod attributes;
@@ -100,6 +101,23 @@ fn part(log: &str, values: &[&str], conditions: AppendConditions) -> AppendPart 
         conditions: Some(conditions),
         ..AppendPart::default()
     }
+}
+
+/// A request that only a leader serves.
+fn redirected<T>(message: T) -> tonic::Request<T> {
+    let mut request = tonic::Request::new(message);
+    request.metadata_mut().insert(quorate_proto::REDIRECT, "true".parse().expect("a header"));
+    request
+}
+
+/// An append that only a leader accepts.
+async fn append_here(
+    logs: &mut Logs,
+    log: &str,
+    values: &[&str],
+) -> Result<AppendResponse, Status> {
+    let part = Some(part(log, values, AppendConditions::default()));
+    Ok(logs.append(redirected(AppendRequest { part, ..Default::default() })).await?.into_inner())
 }
 
 async fn append_if(

@@ -13,7 +13,7 @@ use quorate_raft_node::{crash, membership::identity::replicas_on_disk};
 use tonic::Request;
 
 use super::{
-    all, append_if,
+    all, append_here, append_if,
     cluster::{Cluster, TIMEOUT},
     part, read, refused,
     splits::sdk,
@@ -103,14 +103,15 @@ pub(super) fn principal(name: &str, action: &str, logs: &str, token: &AccessToke
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_without_the_group_redirects_writes_and_relays_only_what_the_caller_may_read() {
+async fn a_node_without_the_group_forwards_writes_and_relays_only_what_the_caller_may_read() {
     let (cluster, client) = placed("").await;
     let [_, _, outside] = roles(&cluster).await;
     has_deleted(&cluster, outside).await;
     let mut logs = cluster.logs(outside);
-    let why =
-        refused(append_if(&mut logs, "a", &["x"], Default::default()).await, ErrorKind::NotLeader);
+    let why = refused(append_here(&mut logs, "a", &["x"]).await, ErrorKind::NotLeader);
     assert!(why.effect() == Effect::None && why.leader.is_some());
+    // Only the group can tell that.
+    refused(append_if(&mut logs, "none", &["x"], Default::default()).await, ErrorKind::LogNotFound);
     let (values, first) = read(&mut logs, all("a", Level::Linearizable)).await.unwrap();
     assert_eq!((values, first.header.unwrap().replicas.len()), (vec!["first".to_owned()], 3));
     refused(read(&mut logs, all("none", Level::Eventual)).await, ErrorKind::LogNotFound);

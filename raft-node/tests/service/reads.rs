@@ -8,7 +8,7 @@ use quorate_proto::v1::{
 };
 use tonic::Code;
 
-use super::{Logs, all, append, append_if, cluster::Cluster, create, from, read, refused};
+use super::{Logs, all, append, append_here, cluster::Cluster, create, from, read, refused};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reads_start_at_an_offset_at_a_time_or_near_the_end() {
@@ -79,7 +79,7 @@ async fn every_replica_serves_every_level() {
     let request = ReadRequest { consistency: Some(elsewhere), ..all("a", Level::Linearizable) };
     let hint = refused(read(&mut cluster.logs(follower), request).await, ErrorKind::NotLeader);
     assert_eq!(hint.leader.unwrap().address, cluster.url(leader));
-    let append = append_if(&mut cluster.logs(follower), "a", &["x"], Default::default()).await;
+    let append = append_here(&mut cluster.logs(follower), "a", &["x"]).await;
     let hint = refused(append, ErrorKind::NotLeader);
     assert_eq!((hint.effect(), hint.leader.unwrap().address), (Effect::None, cluster.url(leader)));
 }

@@ -102,8 +102,12 @@ impl Flood {
 
 fn small_append(tag: u64) -> Vec<u8> {
     let part = Some(part("a", &["x"], AppendConditions::default()));
-    AppendStreamRequest { tag, append: Some(AppendRequest { part, ..Default::default() }) }
-        .encode_to_vec()
+    AppendStreamRequest {
+        tag,
+        append: Some(AppendRequest { part, ..Default::default() }),
+        redirect: false,
+    }
+    .encode_to_vec()
 }
 
 fn small_read(tag: u64) -> Vec<u8> {

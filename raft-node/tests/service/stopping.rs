@@ -20,7 +20,11 @@ use super::{Logs, all, append, cluster::Cluster, create, part, refused};
 
 fn request(tag: u64) -> AppendStreamRequest {
     let part = Some(part("a", &["x"], AppendConditions::default()));
-    AppendStreamRequest { tag, append: Some(AppendRequest { part, ..Default::default() }) }
+    AppendStreamRequest {
+        tag,
+        append: Some(AppendRequest { part, ..Default::default() }),
+        redirect: false,
+    }
 }
 
 async fn open(

@@ -110,7 +110,11 @@ async fn only_appends_before_an_unreadable_request_take_effect() {
         let mut stream = Open::at(&cluster, leader, "/quorate.v1.LogService/AppendStream").await;
         let request = |tag, value: &str| {
             let part = Some(part("a", &[value], AppendConditions::default()));
-            AppendStreamRequest { tag, append: Some(AppendRequest { part, ..Default::default() }) }
+            AppendStreamRequest {
+                tag,
+                append: Some(AppendRequest { part, ..Default::default() }),
+                redirect: false,
+            }
         };
         let others = [(leader + 1) % 3, (leader + 2) % 3];
         others.iter().for_each(|other| cluster.pause(*other));

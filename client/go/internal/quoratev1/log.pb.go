@@ -578,7 +578,7 @@ const (
 	CallRead_CALL_READ_UNSPECIFIED CallRead = 0
 	// The answer does not fit into one message, or has a record of more than 4 MiB.
 	CallRead_CALL_READ_LARGE CallRead = 1
-	// The read has ON_UNMET_FORWARD, and this node would have to forward it.
+	// This node would have to forward it.
 	CallRead_CALL_READ_FORWARD CallRead = 2
 )
 
@@ -1977,8 +1977,11 @@ func (x *AppendedPart) GetIncarnation() uint64 {
 type AppendStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Chosen by the client and returned with the response.
-	Tag           uint64         `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
-	Append        *AppendRequest `protobuf:"bytes,2,opt,name=append,proto3" json:"append,omitempty"`
+	Tag    uint64         `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
+	Append *AppendRequest `protobuf:"bytes,2,opt,name=append,proto3" json:"append,omitempty"`
+	// Takes the place of the header `quorate-redirect`: a node that doesn't lead refuses this append with NOT_LEADER
+	// instead of forwarding it.
+	Redirect      bool `protobuf:"varint,3,opt,name=redirect,proto3" json:"redirect,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2025,6 +2028,13 @@ func (x *AppendStreamRequest) GetAppend() *AppendRequest {
 		return x.Append
 	}
 	return nil
+}
+
+func (x *AppendStreamRequest) GetRedirect() bool {
+	if x != nil {
+		return x.Redirect
+	}
+	return false
 }
 
 type AppendStreamResponse struct {
@@ -10338,10 +10348,11 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"nextOffset\x12!\n" +
 	"\ftimestamp_ms\x18\x03 \x01(\x04R\vtimestampMs\x12\"\n" +
 	"\fdeduplicated\x18\x04 \x01(\bR\fdeduplicated\x12 \n" +
-	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"Z\n" +
+	"\vincarnation\x18\x05 \x01(\x04R\vincarnation\"v\n" +
 	"\x13AppendStreamRequest\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x121\n" +
-	"\x06append\x18\x02 \x01(\v2\x19.quorate.v1.AppendRequestR\x06append\"\x91\x01\n" +
+	"\x06append\x18\x02 \x01(\v2\x19.quorate.v1.AppendRequestR\x06append\x12\x1a\n" +
+	"\bredirect\x18\x03 \x01(\bR\bredirect\"\x91\x01\n" +
 	"\x14AppendStreamResponse\x12\x10\n" +
 	"\x03tag\x18\x01 \x01(\x04R\x03tag\x12,\n" +
 	"\x02ok\x18\x02 \x01(\v2\x1a.quorate.v1.AppendResponseH\x00R\x02ok\x12/\n" +
@@ -11222,37 +11233,37 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x1eARCHIVE_FAILURE_NOT_CONFIGURED\x10\x01\x12\x1e\n" +
 	"\x1aARCHIVE_FAILURE_UNREADABLE\x10\x02\x12\x18\n" +
 	"\x14ARCHIVE_FAILURE_SLOW\x10\x03\x12\x1b\n" +
-	"\x17ARCHIVE_FAILURE_DAMAGED\x10\x042\xb9\x11\n" +
+	"\x17ARCHIVE_FAILURE_DAMAGED\x10\x042\xa2\x12\n" +
 	"\n" +
 	"LogService\x12H\n" +
-	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12N\n" +
-	"\vDescribeLog\x12\x1e.quorate.v1.DescribeLogRequest\x1a\x1f.quorate.v1.DescribeLogResponse\x12E\n" +
-	"\bListLogs\x12\x1b.quorate.v1.ListLogsRequest\x1a\x1c.quorate.v1.ListLogsResponse\x12B\n" +
-	"\aTrimLog\x12\x1a.quorate.v1.TrimLogRequest\x1a\x1b.quorate.v1.TrimLogResponse\x12H\n" +
+	"\tCreateLog\x12\x1c.quorate.v1.CreateLogRequest\x1a\x1d.quorate.v1.CreateLogResponse\x12S\n" +
+	"\vDescribeLog\x12\x1e.quorate.v1.DescribeLogRequest\x1a\x1f.quorate.v1.DescribeLogResponse\"\x03\x90\x02\x01\x12J\n" +
+	"\bListLogs\x12\x1b.quorate.v1.ListLogsRequest\x1a\x1c.quorate.v1.ListLogsResponse\"\x03\x90\x02\x01\x12G\n" +
+	"\aTrimLog\x12\x1a.quorate.v1.TrimLogRequest\x1a\x1b.quorate.v1.TrimLogResponse\"\x03\x90\x02\x02\x12H\n" +
 	"\tDeleteLog\x12\x1c.quorate.v1.DeleteLogRequest\x1a\x1d.quorate.v1.DeleteLogResponse\x12<\n" +
-	"\x05Fence\x12\x18.quorate.v1.FenceRequest\x1a\x19.quorate.v1.FenceResponse\x12Q\n" +
-	"\fSetReadLevel\x12\x1f.quorate.v1.SetReadLevelRequest\x1a .quorate.v1.SetReadLevelResponse\x12Q\n" +
-	"\fSetRetention\x12\x1f.quorate.v1.SetRetentionRequest\x1a .quorate.v1.SetRetentionResponse\x12T\n" +
-	"\rSetAttributes\x12 .quorate.v1.SetAttributesRequest\x1a!.quorate.v1.SetAttributesResponse\x12N\n" +
-	"\vEndProducer\x12\x1e.quorate.v1.EndProducerRequest\x1a\x1f.quorate.v1.EndProducerResponse\x12?\n" +
+	"\x05Fence\x12\x18.quorate.v1.FenceRequest\x1a\x19.quorate.v1.FenceResponse\x12V\n" +
+	"\fSetReadLevel\x12\x1f.quorate.v1.SetReadLevelRequest\x1a .quorate.v1.SetReadLevelResponse\"\x03\x90\x02\x02\x12V\n" +
+	"\fSetRetention\x12\x1f.quorate.v1.SetRetentionRequest\x1a .quorate.v1.SetRetentionResponse\"\x03\x90\x02\x02\x12Y\n" +
+	"\rSetAttributes\x12 .quorate.v1.SetAttributesRequest\x1a!.quorate.v1.SetAttributesResponse\"\x03\x90\x02\x02\x12S\n" +
+	"\vEndProducer\x12\x1e.quorate.v1.EndProducerRequest\x1a\x1f.quorate.v1.EndProducerResponse\"\x03\x90\x02\x02\x12?\n" +
 	"\x06Append\x12\x19.quorate.v1.AppendRequest\x1a\x1a.quorate.v1.AppendResponse\x12U\n" +
 	"\fAppendStream\x12\x1f.quorate.v1.AppendStreamRequest\x1a .quorate.v1.AppendStreamResponse(\x010\x01\x12N\n" +
-	"\vAppendMulti\x12\x1e.quorate.v1.AppendMultiRequest\x1a\x1f.quorate.v1.AppendMultiResponse\x12<\n" +
-	"\x05Claim\x12\x18.quorate.v1.ClaimRequest\x1a\x19.quorate.v1.ClaimResponse\x12N\n" +
-	"\vAcknowledge\x12\x1e.quorate.v1.AcknowledgeRequest\x1a\x1f.quorate.v1.AcknowledgeResponse\x12Z\n" +
-	"\x0fAssignPartition\x12\".quorate.v1.AssignPartitionRequest\x1a#.quorate.v1.AssignPartitionResponse\x12Z\n" +
-	"\x0fDescribeCursors\x12\".quorate.v1.DescribeCursorsRequest\x1a#.quorate.v1.DescribeCursorsResponse\x12N\n" +
-	"\vListCursors\x12\x1e.quorate.v1.ListCursorsRequest\x1a\x1f.quorate.v1.ListCursorsResponse\x12H\n" +
-	"\tSetCursor\x12\x1c.quorate.v1.SetCursorRequest\x1a\x1d.quorate.v1.SetCursorResponse\x12Q\n" +
-	"\fCommitCursor\x12\x1f.quorate.v1.CommitCursorRequest\x1a .quorate.v1.CommitCursorResponse\x12Q\n" +
-	"\fDeleteCursor\x12\x1f.quorate.v1.DeleteCursorRequest\x1a .quorate.v1.DeleteCursorResponse\x12;\n" +
-	"\x04Read\x12\x17.quorate.v1.ReadRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12I\n" +
-	"\bReadMany\x12\x1b.quorate.v1.ReadManyRequest\x1a\x1c.quorate.v1.ReadManyResponse(\x010\x01\x12;\n" +
-	"\x04Tail\x12\x17.quorate.v1.TailRequest\x1a\x18.quorate.v1.ReadResponse0\x01\x12I\n" +
-	"\bTailMany\x12\x1b.quorate.v1.TailManyRequest\x1a\x1c.quorate.v1.TailManyResponse(\x010\x01\x12B\n" +
-	"\aGetKeys\x12\x1a.quorate.v1.GetKeysRequest\x1a\x1b.quorate.v1.GetKeysResponse\x12J\n" +
-	"\tScanTable\x12\x1c.quorate.v1.ScanTableRequest\x1a\x1d.quorate.v1.ScanTableResponse0\x01\x12W\n" +
-	"\x0eSetTableLimits\x12!.quorate.v1.SetTableLimitsRequest\x1a\".quorate.v1.SetTableLimitsResponse\x12K\n" +
+	"\vAppendMulti\x12\x1e.quorate.v1.AppendMultiRequest\x1a\x1f.quorate.v1.AppendMultiResponse\x12A\n" +
+	"\x05Claim\x12\x18.quorate.v1.ClaimRequest\x1a\x19.quorate.v1.ClaimResponse\"\x03\x90\x02\x02\x12S\n" +
+	"\vAcknowledge\x12\x1e.quorate.v1.AcknowledgeRequest\x1a\x1f.quorate.v1.AcknowledgeResponse\"\x03\x90\x02\x02\x12_\n" +
+	"\x0fAssignPartition\x12\".quorate.v1.AssignPartitionRequest\x1a#.quorate.v1.AssignPartitionResponse\"\x03\x90\x02\x01\x12_\n" +
+	"\x0fDescribeCursors\x12\".quorate.v1.DescribeCursorsRequest\x1a#.quorate.v1.DescribeCursorsResponse\"\x03\x90\x02\x01\x12S\n" +
+	"\vListCursors\x12\x1e.quorate.v1.ListCursorsRequest\x1a\x1f.quorate.v1.ListCursorsResponse\"\x03\x90\x02\x01\x12M\n" +
+	"\tSetCursor\x12\x1c.quorate.v1.SetCursorRequest\x1a\x1d.quorate.v1.SetCursorResponse\"\x03\x90\x02\x02\x12V\n" +
+	"\fCommitCursor\x12\x1f.quorate.v1.CommitCursorRequest\x1a .quorate.v1.CommitCursorResponse\"\x03\x90\x02\x02\x12V\n" +
+	"\fDeleteCursor\x12\x1f.quorate.v1.DeleteCursorRequest\x1a .quorate.v1.DeleteCursorResponse\"\x03\x90\x02\x02\x12@\n" +
+	"\x04Read\x12\x17.quorate.v1.ReadRequest\x1a\x18.quorate.v1.ReadResponse\"\x03\x90\x02\x010\x01\x12I\n" +
+	"\bReadMany\x12\x1b.quorate.v1.ReadManyRequest\x1a\x1c.quorate.v1.ReadManyResponse(\x010\x01\x12@\n" +
+	"\x04Tail\x12\x17.quorate.v1.TailRequest\x1a\x18.quorate.v1.ReadResponse\"\x03\x90\x02\x010\x01\x12N\n" +
+	"\bTailMany\x12\x1b.quorate.v1.TailManyRequest\x1a\x1c.quorate.v1.TailManyResponse\"\x03\x90\x02\x01(\x010\x01\x12G\n" +
+	"\aGetKeys\x12\x1a.quorate.v1.GetKeysRequest\x1a\x1b.quorate.v1.GetKeysResponse\"\x03\x90\x02\x01\x12O\n" +
+	"\tScanTable\x12\x1c.quorate.v1.ScanTableRequest\x1a\x1d.quorate.v1.ScanTableResponse\"\x03\x90\x02\x010\x01\x12\\\n" +
+	"\x0eSetTableLimits\x12!.quorate.v1.SetTableLimitsRequest\x1a\".quorate.v1.SetTableLimitsResponse\"\x03\x90\x02\x02\x12K\n" +
 	"\n" +
 	"DeleteRows\x12\x1d.quorate.v1.DeleteRowsRequest\x1a\x1e.quorate.v1.DeleteRowsResponseB\x16Z\x14quorate/v1;quoratev1b\x06proto3"
 

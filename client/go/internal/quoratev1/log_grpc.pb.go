@@ -76,8 +76,14 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Reads can be sent to any node. Calls that change a log have to be sent to the leader of the log's
-// group: other nodes refuse them with NOT_LEADER and, if they know the leader, with its address.
+// Any node serves any call. One that doesn't lead the log's group forwards a write to the leader, once, and names the
+// leader's address in the response header `quorate-forwarded-to`. If it loses the leader's answer, the effect is UNKNOWN.
+// While it knows no leader, it refuses with NOT_LEADER.
+//
+// A client that can reach all nodes may save that hop. With the request header `quorate-redirect`, it gets NOT_LEADER
+// and the leader's address instead.
+//
+// An RPC with an `idempotency_level` may be sent again whatever the effect of the first attempt.
 type LogServiceClient interface {
 	// Creates a log. Fails with LOG_EXISTS if the name is taken, unless `if_absent` is set.
 	CreateLog(ctx context.Context, in *CreateLogRequest, opts ...grpc.CallOption) (*CreateLogResponse, error)
@@ -507,8 +513,14 @@ func (c *logServiceClient) DeleteRows(ctx context.Context, in *DeleteRowsRequest
 // All implementations must embed UnimplementedLogServiceServer
 // for forward compatibility.
 //
-// Reads can be sent to any node. Calls that change a log have to be sent to the leader of the log's
-// group: other nodes refuse them with NOT_LEADER and, if they know the leader, with its address.
+// Any node serves any call. One that doesn't lead the log's group forwards a write to the leader, once, and names the
+// leader's address in the response header `quorate-forwarded-to`. If it loses the leader's answer, the effect is UNKNOWN.
+// While it knows no leader, it refuses with NOT_LEADER.
+//
+// A client that can reach all nodes may save that hop. With the request header `quorate-redirect`, it gets NOT_LEADER
+// and the leader's address instead.
+//
+// An RPC with an `idempotency_level` may be sent again whatever the effect of the first attempt.
 type LogServiceServer interface {
 	// Creates a log. Fails with LOG_EXISTS if the name is taken, unless `if_absent` is set.
 	CreateLog(context.Context, *CreateLogRequest) (*CreateLogResponse, error)

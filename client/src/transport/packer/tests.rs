@@ -1,5 +1,4 @@
 use quorate_packing::kafka;
-use tokio::sync::mpsc;
 use wire::Packing::{self, Kafka, Zstd};
 
 use super::*;
@@ -46,17 +45,15 @@ fn parts_for_tables_stay_plain() {
     assert_eq!(parts.each_ref().map(packing), [None, Some(Zstd), None]);
 }
 
-#[tokio::test]
-async fn a_stream_packs_its_batches_and_keeps_their_order() {
-    let (requests, receiver) = mpsc::unbounded_channel();
-    for (batch, tag) in [text(), from_kafka()].into_iter().zip(0..) {
-        requests.send(wire::AppendStreamRequest { tag, append: Some(request(batch)) }).unwrap();
-    }
-    drop(requests);
-    let sent = Packer::new(true).stream(receiver).map(|sent| {
+#[test]
+fn the_batches_of_a_stream_are_packed() {
+    for (batch, expected) in [(text(), Zstd), (from_kafka(), Kafka)] {
+        let append = Some(request(batch));
+        let mut sent = wire::AppendStreamRequest { append, ..Default::default() }.into();
+        Packer::new(true).choose_forms_in(&mut sent);
+        let AnyRequest::AppendStream(sent) = sent else { panic!("it is another request") };
         let part = sent.append.unwrap().part.unwrap();
-        assert_eq!(part.sent_bytes.is_some(), sent.tag == 1);
-        (sent.tag, packing(&part))
-    });
-    assert_eq!(sent.collect::<Vec<_>>().await, [(0, Some(Zstd)), (1, Some(Kafka))]);
+        assert_eq!(part.sent_bytes.is_some(), expected == Kafka);
+        assert_eq!(packing(&part), Some(expected));
+    }
 }

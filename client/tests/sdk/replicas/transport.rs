@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use quorate_client::{Answers, Endpoint, Error, Transport};
+use quorate_client::{Answers, Endpoint, Error};
 use quorate_proto::v1::{self as wire, ErrorDetail, ErrorKind};
 
 use super::{Replicas, endpoint, number, stored};
@@ -19,8 +19,14 @@ async fn within<T>(
     })
 }
 
-#[tonic::async_trait]
-impl Transport for Replicas {
+crate::sdk::fake::transport!(Replicas {
+    call DescribeLog => describe_log;
+    call Append => serve_append;
+    stream Read => read;
+    stream Tail => tail;
+});
+
+impl Replicas {
     async fn describe_log(
         &self,
         to: &Endpoint,
@@ -42,7 +48,7 @@ impl Transport for Replicas {
         Ok(wire::DescribeLogResponse { log: Some(log), header: Some(header) })
     }
 
-    async fn append(
+    async fn serve_append(
         &self,
         to: &Endpoint,
         request: wire::AppendRequest,

@@ -12,16 +12,15 @@ use futures::{
 };
 use quorate_client::{Answers, Client, Endpoint, Error, Result, Transport};
 use quorate_proto::{
-    admin::v1::{self as admin, admin_service_server::AdminService},
-    copy::v1::{self as copy, copy_service_server::CopyService},
-    v1::{self as wire, log_service_server::LogService},
+    admin::v1::admin_service_server::AdminService,
+    copy::v1::copy_service_server::CopyService,
+    rpc::{AnyAnswer, AnyRequest, Method, Requests},
+    v1::log_service_server::LogService,
 };
 use quorate_raft_node::{
     api::{admin::Admin, copy::Copies, service::Logs},
     runtime,
 };
-use tokio::sync::mpsc::UnboundedReceiver;
-use tokio_stream::wrappers::UnboundedReceiverStream;
 use tonic::{Request, Status};
 
 use crate::{
@@ -142,62 +141,79 @@ async fn carry<T: Send + 'static>(
     }
 }
 
+fn unsupported(method: &Method) -> Error {
+    Error::from_status(&Status::unimplemented(format!("{} is not simulated", method.name)), false)
+}
+
 macro_rules! transport {
     (
-        unary { $($name:ident($service:ident, $request:ty) -> $answer:ty, $write:literal;)+ }
-        streams { $($stream:ident($streamed:ident, $item:ty) -> $reply:ty, $changes:literal;)+ }
+        calls { $($call:ident => $service:ident.$handler:ident;)+ }
+        streams { $($stream:ident => $streamed:ident.$stream_handler:ident;)+ }
     ) => {
         #[async_trait]
         impl Transport for Network {
-            $(async fn $name(&self, to: &Endpoint, body: $request, limit: Duration) -> Result<$answer> {
-                let mut request = Request::new(body);
-                request.set_timeout(limit);
+            async fn call_any(&self, to: &Endpoint, body: AnyRequest, limit: Duration) -> Result<AnyAnswer> {
+                let method = body.method();
                 let none = stream::empty::<()>().boxed();
-                let mut answers = self.exchange((to, $write), none, $service, |at, _| async move {
-                    let answer = at.$name(request).await?.into_inner();
-                    Ok(stream::once(future::ok(answer)).boxed())
-                });
+                let mut answers = match body {
+                    $(AnyRequest::$call(body) => {
+                        let mut request = Request::new(body);
+                        request.set_timeout(limit);
+                        self.exchange((to, method.is_write()), none, $service, |at, _| async move {
+                            let answer = at.$handler(request).await?.into_inner();
+                            Ok(stream::once(future::ok(AnyAnswer::from(answer))).boxed())
+                        })
+                    })+
+                    _ => return Err(unsupported(method)),
+                };
                 let answer = runtime::timeout(limit, answers.next()).await.ok().flatten();
-                let late = || Err(Error::from_status(&Status::deadline_exceeded("no answer"), $write));
-                answer.unwrap_or_else(late)
-            })+
+                let late = Status::deadline_exceeded("no answer");
+                answer.unwrap_or_else(|| Err(Error::from_status(&late, method.is_write())))
+            }
 
-            $(async fn $stream(
-                &self, to: &Endpoint, requests: UnboundedReceiver<$item>, _: Duration,
-            ) -> Result<Answers<$reply>> {
-                let requests = UnboundedReceiverStream::new(requests).boxed();
-                Ok(self.exchange((to, $changes), requests, $streamed, |at, requests| async move {
-                    Ok(at.$stream(Request::new(rpc::streaming(requests))).await?.into_inner().boxed())
-                }))
-            })+
+            async fn stream_any(&self, to: &Endpoint, requests: Requests, _: Duration) -> Result<Answers<AnyAnswer>> {
+                let method = requests.method();
+                $(if method.name == stringify!($stream) {
+                    let requests = requests.map(|request| match request {
+                        AnyRequest::$stream(request) => request,
+                        _ => unreachable!("a stream has the requests of one RPC"),
+                    });
+                    let call = (to, method.is_write());
+                    return Ok(self.exchange(call, requests.boxed(), $streamed, |at, requests| async move {
+                        let answers = at.$stream_handler(Request::new(rpc::streaming(requests))).await?;
+                        Ok(answers.into_inner().map(|answer| answer.map(AnyAnswer::from)).boxed())
+                    }));
+                })+
+                Err(unsupported(method))
+            }
         }
     };
 }
 
 transport! {
-    unary {
-        create_log(logs, wire::CreateLogRequest) -> wire::CreateLogResponse, true;
-        describe_log(logs, wire::DescribeLogRequest) -> wire::DescribeLogResponse, false;
-        list_logs(logs, wire::ListLogsRequest) -> wire::ListLogsResponse, false;
-        end_producer(logs, wire::EndProducerRequest) -> wire::EndProducerResponse, true;
-        append(logs, wire::AppendRequest) -> wire::AppendResponse, true;
-        append_multi(logs, wire::AppendMultiRequest) -> wire::AppendMultiResponse, true;
-        claim(logs, wire::ClaimRequest) -> wire::ClaimResponse, true;
-        acknowledge(logs, wire::AcknowledgeRequest) -> wire::AcknowledgeResponse, true;
-        describe_cursors(logs, wire::DescribeCursorsRequest) -> wire::DescribeCursorsResponse, false;
-        list_cursors(logs, wire::ListCursorsRequest) -> wire::ListCursorsResponse, false;
-        set_cursor(logs, wire::SetCursorRequest) -> wire::SetCursorResponse, true;
-        change_link(copies, copy::ChangeLinkRequest) -> copy::ChangeLinkResponse, true;
-        list_links(copies, copy::ListLinksRequest) -> copy::ListLinksResponse, false;
-        list_forks(copies, copy::ListForksRequest) -> copy::ListForksResponse, false;
-        prove(copies, copy::ProveRequest) -> copy::ProveResponse, false;
-        list_revocations(copies, copy::ListRevocationsRequest) -> copy::ListRevocationsResponse, false;
-        carry_revocations(copies, copy::CarryRevocationsRequest) -> copy::CarryRevocationsResponse, true;
-        status(admins, admin::StatusRequest) -> admin::StatusResponse, false;
+    calls {
+        CreateLog => logs.create_log;
+        DescribeLog => logs.describe_log;
+        ListLogs => logs.list_logs;
+        EndProducer => logs.end_producer;
+        Append => logs.append;
+        AppendMulti => logs.append_multi;
+        Claim => logs.claim;
+        Acknowledge => logs.acknowledge;
+        DescribeCursors => logs.describe_cursors;
+        ListCursors => logs.list_cursors;
+        SetCursor => logs.set_cursor;
+        ChangeLink => copies.change_link;
+        ListLinks => copies.list_links;
+        ListForks => copies.list_forks;
+        Prove => copies.prove;
+        ListRevocations => copies.list_revocations;
+        CarryRevocations => copies.carry_revocations;
+        Status => admins.status;
     }
     streams {
-        append_stream(logs, wire::AppendStreamRequest) -> wire::AppendStreamResponse, true;
-        export(copies, copy::ExportRequest) -> copy::ExportResponse, false;
-        copy(copies, copy::CopyRequest) -> copy::CopyResponse, true;
+        AppendStream => logs.append_stream;
+        Export => copies.export;
+        Copy => copies.copy;
     }
 }

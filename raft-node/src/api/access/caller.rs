@@ -25,6 +25,8 @@ pub struct Caller {
     pub(super) certificate: Option<CertificateId>,
     /// Set if another node has relayed the call.
     pub(in crate::api) relayed: Option<Relayed>,
+    /// It calls leaders itself, so its writes are not forwarded.
+    pub(in crate::api) wants_redirects: bool,
     pub(super) line: Option<Progress>,
 }
 
@@ -47,6 +49,7 @@ impl Caller {
             jwt: None,
             certificate: None,
             relayed: None,
+            wants_redirects: false,
             line: None,
         }
     }
@@ -56,6 +59,7 @@ impl Caller {
         Self {
             certificate: credentials.certificate_id(),
             relayed: credentials.relayed.clone(),
+            wants_redirects: credentials.wants_redirects,
             line: credentials.line.clone(),
             ..self
         }

@@ -1,7 +1,7 @@
 //! A call's credentials: a certificate, or a token in the header `authorization`.
 
 use quorate_proto::{
-    ACTING_FOR, ACTING_FOR_CERTIFICATE,
+    ACTING_FOR, ACTING_FOR_CERTIFICATE, REDIRECT,
     v1::{ErrorKind, ErrorReason},
 };
 use quorate_state_machine::access::PrincipalName;
@@ -38,6 +38,7 @@ pub struct Credentials {
     /// The certificate that this principal has presented to the caller.
     acting_for_certificate: Option<Result<Presented, ()>>,
     pub(super) relayed: Option<Relayed>,
+    pub(super) wants_redirects: bool,
     /// The line on which the call has arrived, if that is a real connection.
     pub(super) line: Option<Progress>,
 }
@@ -99,7 +100,18 @@ impl Credentials {
             .map(|header| header.to_str().map_err(drop)?.parse::<Presented>().map_err(drop));
         let began = token.is_some().then(runtime::now);
         let relayed = Relayed::of(metadata);
-        Self { peer, began, token, jwt, acting_for, acting_for_certificate, relayed, line }
+        let wants_redirects = metadata.contains_key(REDIRECT);
+        Self {
+            peer,
+            began,
+            token,
+            jwt,
+            acting_for,
+            acting_for_certificate,
+            relayed,
+            wants_redirects,
+            line,
+        }
     }
 
     pub(super) fn peer(&self) -> Option<&Peer> {

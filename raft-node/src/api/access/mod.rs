@@ -274,8 +274,12 @@ impl Access {
         request.needs(&mut needs);
         // Nodes compare their replicas.
         let of_nodes = |(action, _): &Need<'_>| matches!(action, Action::Observe | Action::Operate);
-        let relayed_for = credentials.relayed_for(&table)?.filter(|_| request.is_relayed());
-        if relayed_for.is_none() && credentials.is_node(&table) && needs.iter().all(of_nodes) {
+        // A node passes on changes of logs, but none of the cluster or of its principals.
+        let is_on_logs = !needs.is_empty() && needs.iter().all(|(_, log)| log.is_some());
+        let relayed_for =
+            credentials.relayed_for(&table)?.filter(|_| is_on_logs || request.is_relayed());
+        let is_relayed = relayed_for.is_some();
+        if !is_relayed && credentials.is_node(&table) && needs.iter().all(of_nodes) {
             return Ok(Caller::unrestricted(None));
         }
         let only_reads = request.only_reads();
@@ -345,7 +349,7 @@ impl Access {
         }
         // A gateway checks this itself for the clients that it works for.
         if let Some(cursor) = request.cursor()
-            && !(is_delegate() && credentials.acting_for()?.is_none())
+            && !(is_delegate() && (is_relayed || credentials.acting_for()?.is_none()))
         {
             table.exclusive.check_cursor(&name, principal, cursor)?;
         }
@@ -414,6 +418,11 @@ impl Access {
         let table = self.table(context).ok();
         let last = table.as_ref().and_then(|it| it.accounts.payers(principal.as_str()).last());
         last.map_or(principal, |(payer, _)| payer).as_str().into()
+    }
+
+    /// The same for an authorized caller.
+    pub(super) fn tenant_of_caller(&self, context: &Context, caller: &Caller) -> Arc<str> {
+        caller.principal.as_ref().map_or_else(Arc::default, |name| self.tenant(context, name))
     }
 
     /// The same for a call, which need not be authorized yet. Callers without a principal are one tenant.

@@ -39,7 +39,7 @@ pub trait Needs: Sync {
         false
     }
 
-    /// Whether a node may send it for a principal. It must change nothing.
+    /// Whether a node may send it for a principal, although it is not only about logs. It must change nothing.
     fn is_relayed(&self) -> bool {
         self.only_reads()
     }

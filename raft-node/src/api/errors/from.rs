@@ -1,6 +1,11 @@
 //! Failures of the layers below the edge, as callers see them.
 
-use quorate_proto::v1::{Effect, ErrorKind, ErrorReason};
+use quorate_proto::{
+    cluster::WRONG_CLUSTER,
+    refusals,
+    rpc::was_never_sent,
+    v1::{Effect, ErrorDetail, ErrorKind, ErrorReason},
+};
 use quorate_state_machine::{
     batch::BatchError, limits::LimitExceeded, types::GroupId, view::ViewError,
 };
@@ -46,22 +51,42 @@ impl From<NoReplica> for ApiError {
     }
 }
 
+/// The refusal with which a node of this cluster has ended a call.
+pub(in crate::api) fn refusal_in(status: &Status) -> Option<ErrorDetail> {
+    refusals::detail_of(status).filter(|_| !status.metadata().contains_key(WRONG_CLUSTER))
+}
+
 impl ApiError {
-    /// What another node has answered to a relayed read, or why it has not.
-    pub(in crate::api) fn of_replica(node: NodeId, status: &Status) -> Self {
-        // Those two would be taken as statements about this node, and about the caller's credentials.
-        match quorate_proto::refusals::detail_of(status).filter(|detail| {
-            !matches!(detail.kind(), ErrorKind::ShuttingDown | ErrorKind::NotAuthenticated)
-        }) {
-            Some(detail) => Self(Box::new(detail)),
-            None => Self::of(
-                ErrorKind::Unavailable,
-                format!(
-                    "the read was relayed to node {node}, which did not serve it: {}",
-                    status.message()
-                ),
-            ),
+    /// What another node has answered to a relayed call, or why it has not. `if_lost` is the effect of a call that may
+    /// have arrived there.
+    pub(in crate::api) fn of_replica(node: NodeId, status: &Status, if_lost: Effect) -> Self {
+        if let Some(refusal) = refusal_in(status) {
+            return Self::passed_on(node, refusal);
         }
+        let has_not_arrived =
+            was_never_sent(status) || status.metadata().contains_key(WRONG_CLUSTER);
+        let effect = if has_not_arrived { Effect::None } else { if_lost };
+        Self::not_served_by(node, effect, status.message())
+    }
+
+    /// Another node's refusal of a relayed call.
+    pub(in crate::api) fn passed_on(node: NodeId, refusal: ErrorDetail) -> Self {
+        match refusal.kind() {
+            // These would be taken as statements about this node, and about the caller's credentials.
+            ErrorKind::ShuttingDown | ErrorKind::NotAuthenticated => {
+                Self::not_served_by(node, refusal.effect(), &refusal.message)
+            }
+            _ => Self(Box::new(refusal)),
+        }
+    }
+
+    fn not_served_by(node: NodeId, effect: Effect, why: &str) -> Self {
+        let outcome = match effect {
+            Effect::Unknown => "did not answer, so it may have taken effect",
+            _ => "did not serve it",
+        };
+        let message = format!("the call was relayed to node {node}, which {outcome}: {why}");
+        Self::of_write(ErrorKind::Unavailable, effect, message)
     }
 
     /// The last refusal, when no replica of a group has served a relayed read.

@@ -20,6 +20,7 @@ use quorate_state_machine::{
 };
 use tonic::Status;
 
+pub(super) use self::from::refusal_in;
 pub use self::refused::{refused, stamp};
 use super::metadata;
 use crate::{

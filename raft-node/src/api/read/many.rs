@@ -31,7 +31,7 @@ use crate::{
         access::Credentials,
         context::{Context, Deadline, LastCall},
         errors::ApiError,
-        forward, relay,
+        relay::{self, unmet},
         request_stream::RequestStream,
         small_calls,
     },
@@ -225,7 +225,7 @@ async fn get_one(
         return Ok(Answer::CallRead(CallRead::Forward.into()));
     }
     match table::get(context, &request, deadline).await {
-        Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
+        Err(error) if unmet::applies(request.consistency.as_ref(), &error) => {
             Ok(Answer::CallRead(CallRead::Forward.into()))
         }
         answer => answer.map(Answer::Rows),

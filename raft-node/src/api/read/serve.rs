@@ -24,8 +24,8 @@ use crate::{
         answers::{self, Allowance, Held},
         context::{Context, Deadline, LastCall},
         errors::ApiError,
-        forward,
         kept_views::{RENEW_VIEW, may_keep_view, view_revoked},
+        relay::unmet,
     },
     read::consistency::{ConsistentView, Provenance},
     replicas::Replica,
@@ -60,10 +60,10 @@ pub(in crate::api) async fn read(
         }
         Err(error) => error,
     };
-    if !forward::applies(request.consistency.as_ref(), &error) {
+    if !unmet::applies(request.consistency.as_ref(), &error) {
         return Err(error.into());
     }
-    forward::read(&context, group, request.clone(), deadline, error).await
+    Box::pin(unmet::read(&context, credentials, request.clone(), deadline, error)).await
 }
 
 /// The stream of a read of local records.
@@ -152,7 +152,7 @@ pub(super) async fn read_at_once(
     match begin(context, group, name, request, deadline).await {
         Ok(Begun::Local(whole, None)) => Ok(Ok(whole)),
         Ok(Begun::Local(_, Some(_)) | Begun::Archived(..)) => Ok(Err(CallRead::Large)),
-        Err(error) if forward::applies(request.consistency.as_ref(), &error) => {
+        Err(error) if unmet::applies(request.consistency.as_ref(), &error) => {
             Ok(Err(CallRead::Forward))
         }
         Err(error) => Err(error),

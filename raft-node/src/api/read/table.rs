@@ -30,7 +30,7 @@ use crate::{
         answers::{self, Allowance, Held},
         context::{Context, Deadline},
         errors::ApiError,
-        forward,
+        relay::unmet,
         tables::wire_row,
         tick,
     },
@@ -339,7 +339,7 @@ pub(in crate::api) async fn scan(
     deadline: Deadline,
 ) -> Result<(Scan, ReadHeader), ApiError> {
     let (name, group) = context.locate(&request.log)?;
-    if forward::requested(request.consistency.as_ref()) {
+    if unmet::requested(request.consistency.as_ref()) {
         let why = "a scan can't be forwarded; use ON_UNMET_WAIT or ON_UNMET_REDIRECT";
         return Err(ApiError::unsupported(why));
     }

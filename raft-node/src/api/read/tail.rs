@@ -42,8 +42,8 @@ use crate::{
         answers::{self, Allowance},
         context::{Context, Deadline},
         errors::ApiError,
-        forward,
         position::Position,
+        relay::unmet,
     },
     raft::tail_cache::{Following, Since, TailCache},
     read::consistency::ConsistentView,
@@ -84,7 +84,7 @@ pub(super) async fn start(
     allowance: Allowance,
 ) -> Result<ReadHeader, ApiError> {
     let (name, group) = context.locate(&request.log)?;
-    if forward::requested(request.consistency.as_ref()) {
+    if unmet::requested(request.consistency.as_ref()) {
         return Err(ApiError::unsupported(
             "a tail can't be forwarded, because it would occupy the leader for as long as it \
              lasts; use ON_UNMET_WAIT or ON_UNMET_REDIRECT",

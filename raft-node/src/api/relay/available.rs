@@ -10,9 +10,9 @@ use quorate_proto::v1::{Consistency, ErrorKind};
 use quorate_state_machine::types::GroupId;
 use tonic::{Request, Response, Status, transport::Channel};
 
-use super::{Errand, concerns_the_replica, is_needed};
+use super::{Errand, concerns_the_replica, is_needed, unmet};
 use crate::{
-    api::{context::Deadline, errors::ApiError, forward, read, salvage},
+    api::{context::Deadline, errors::ApiError, read, salvage},
     layout,
     read::consistency::ConsistentView,
 };
@@ -65,7 +65,7 @@ impl Errand<'_> {
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let Listing { prefix, consistency, skip_groups } = listing;
-        if forward::requested(consistency) {
+        if unmet::requested(consistency) {
             return Err(ApiError::unsupported(
                 "a list of logs can't be forwarded, because its groups may have different leaders; \
                  use ON_UNMET_WAIT",

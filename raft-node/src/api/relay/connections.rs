@@ -9,7 +9,9 @@ use crate::{
     api::errors::ApiError,
     connections::dial::Dialer,
     member::NodeId,
+    read::forward::ForwardLimits,
     runtime::{self, Instant},
+    write::admission::Admission,
 };
 
 const CONNECT: Duration = Duration::from_secs(1);
@@ -31,13 +33,24 @@ pub struct Relay {
     /// By address. Each call holds a reference.
     open: Mutex<BTreeMap<String, Vec<Arc<Channel>>>>,
     failed: Mutex<BTreeMap<NodeId, Instant>>,
+    /// For the reads that ask to be forwarded.
+    pub limits: ForwardLimits,
+    /// Bounds the writes that are being forwarded. They have a bound of their own, so that a slow leader takes nothing
+    /// from the groups that this node leads, and a drain does not wait for them.
+    pub writes: Admission,
 }
 
 impl Relay {
     /// Without a dialer, callers are redirected instead.
     #[must_use]
-    pub fn new(dialer: Option<Dialer>) -> Self {
-        Self { dialer, open: Mutex::default(), failed: Mutex::default() }
+    pub fn new(dialer: Option<Dialer>, inflight_bytes: usize) -> Self {
+        Self {
+            dialer,
+            open: Mutex::default(),
+            failed: Mutex::default(),
+            limits: ForwardLimits::default(),
+            writes: Admission::new(inflight_bytes),
+        }
     }
 
     pub(in crate::api) fn is_enabled(&self) -> bool {

@@ -1,15 +1,20 @@
-//! With placement, a node passes the reads of groups that it lacks on to their replicas.
+//! A node passes on the calls that it can't serve: writes to the leader, and the reads of groups that it lacks to their
+//! replicas.
 //!
 //! It authorizes the caller itself, and then calls as a node that acts for the caller's principal. The replica checks that
 //! principal's rules too. A relayed call is never relayed again.
 //!
 //! - `available`: calls about all groups, which may leave out those that don't answer.
 //! - `connections`: to the other nodes.
-//! - `reads`: calls about one log.
+//! - `reads`: calls that read one log; `unmet`: those that this replica is too stale for.
+//! - `writes`: calls that change a log; `appends`: streams of appends.
 
+pub(super) mod appends;
 mod available;
 mod connections;
 pub(super) mod reads;
+pub(super) mod unmet;
+pub(super) mod writes;
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -81,8 +86,14 @@ impl<'a> Errand<'a> {
     }
 
     fn request<Q>(&self, message: Q, groups: &[GroupId]) -> Result<Request<Q>, ApiError> {
-        let mut request = Request::new(message);
+        let mut request = self.stream_request(message, groups)?;
         request.set_timeout(self.deadline.left());
+        Ok(request)
+    }
+
+    /// Like [`Self::request`], without a deadline.
+    fn stream_request<Q>(&self, message: Q, groups: &[GroupId]) -> Result<Request<Q>, ApiError> {
+        let mut request = Request::new(message);
         self.context.access.sign(self.context, &mut request);
         let numbers =
             std::iter::once(self.layout.groups()).chain(groups.iter().map(|group| group.0));
@@ -97,10 +108,12 @@ impl<'a> Errand<'a> {
         Ok(request)
     }
 
-    /// Calls one node. A stream has to keep the connection that is returned.
+    /// Calls one node. `if_lost` is the effect if its answer doesn't arrive. A stream has to keep the connection that is
+    /// returned.
     async fn call<T, F>(
         &self,
         to: &Leader,
+        if_lost: Effect,
         call: impl FnOnce(Channel) -> F,
     ) -> Result<(T, Arc<Channel>), ApiError>
     where
@@ -109,9 +122,11 @@ impl<'a> Errand<'a> {
         let (relay, node) = (&self.context.relay, to.id);
         let connection = relay.connect(&to.client_address)?;
         let answer = async {
-            call((*connection).clone()).await.map_err(|status| ApiError::of_replica(node, &status))
+            call((*connection).clone())
+                .await
+                .map_err(|status| ApiError::of_replica(node, &status, if_lost))
         };
-        match self.deadline.run(answer, Effect::None).await {
+        match self.deadline.run(answer, if_lost).await {
             Ok(answer) => Ok((answer.into_inner(), connection)),
             Err(error) => {
                 if matches!(error.0.kind(), ErrorKind::Unavailable | ErrorKind::Deadline) {
@@ -192,7 +207,7 @@ impl<'a> Errand<'a> {
             let mut calls = Vec::new();
             for (to, groups) in by_node.values() {
                 let request = self.request(message.clone(), groups)?;
-                calls.push(self.call(to, |channel| call(channel, request)));
+                calls.push(self.call(to, Effect::None, |channel| call(channel, request)));
             }
             for (answer, (_, groups)) in join_all(calls).await.into_iter().zip(by_node.values()) {
                 match answer {

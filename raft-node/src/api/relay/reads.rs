@@ -13,7 +13,7 @@ use quorate_proto::v1::{
 use quorate_state_machine::types::GroupId;
 use tonic::{Request, Response, Status, Streaming, transport::Channel};
 
-use super::{Errand, MAX_ANSWER_BYTES, concerns_the_replica, is_needed};
+use super::{Errand, MAX_ANSWER_BYTES, concerns_the_replica, is_needed, unmet};
 use crate::{
     api::{
         access::{Credentials, Needs},
@@ -29,6 +29,8 @@ pub(in crate::api) trait LogRead: Needs + Clone + Send + Sync + 'static {
     type Answer: Send;
 
     fn target(&self) -> (&str, Option<&Consistency>);
+
+    fn consistency_mut(&mut self) -> Option<&mut Consistency>;
 
     fn send(
         channel: Channel,
@@ -48,6 +50,10 @@ macro_rules! log_reads {
 
             fn target(&self) -> (&str, Option<&Consistency>) {
                 (&self.$log, self.consistency.as_ref())
+            }
+
+            fn consistency_mut(&mut self) -> Option<&mut Consistency> {
+                self.consistency.as_mut()
             }
 
             fn send(channel: Channel, request: Request<Self>) -> BoxFuture<'static, Result<Response<$answer>, Status>> {
@@ -99,12 +105,14 @@ pub(in crate::api) async fn ask<Q: LogRead>(
 ) -> Result<(NodeId, Q::Answer, Arc<Channel>), ApiError> {
     let (log, consistency) = message.target();
     errand.context.locate(log)?;
-    let nearby =
+    let is_relaxed =
         consistency.is_some_and(|asked| matches!(asked.level(), Level::Bounded | Level::Eventual));
+    // A replica does not forward a relayed read again.
+    let nearby = is_relaxed && !unmet::requested(consistency);
     let mut failure = None;
     for to in errand.replicas(group, nearby) {
         let request = errand.request(message.clone(), &[group])?;
-        match errand.call(&to, |channel| Q::send(channel, request)).await {
+        match errand.call(&to, Effect::None, |channel| Q::send(channel, request)).await {
             Ok((answer, connection)) => return Ok((to.id, answer, connection)),
             Err(error) if concerns_the_replica(&error) => failure = Some(error.about_group(group)),
             Err(error) => return Err(error.in_group(group)),
@@ -160,7 +168,8 @@ impl<Q: LogRead, T: Headed> Rest<Q, T> {
             .run_until_cancelled(self.answers.message())
             .await
             .ok_or_else(ApiError::shutting_down)?;
-        let mut answer = answer.map_err(|status| ApiError::of_replica(self.node, &status))?;
+        let mut answer =
+            answer.map_err(|status| ApiError::of_replica(self.node, &status, Effect::None))?;
         self.context.access.authorize(&self.context, &self.credentials, &self.message)?;
         answer.iter_mut().for_each(|answer| mark(&self.context, self.group, answer));
         Ok(answer)

@@ -64,7 +64,11 @@ async fn a_node_with_a_small_setting_starts_and_names_it() {
     let alone = append_if(&mut logs, LOG, &[&largest], Default::default()).await.map(drop);
     let requests = ["earlier", &largest].map(|value| {
         let part = Some(part(LOG, &[value], Default::default()));
-        AppendStreamRequest { tag: 0, append: Some(AppendRequest { part, ..Default::default() }) }
+        AppendStreamRequest {
+            tag: 0,
+            append: Some(AppendRequest { part, ..Default::default() }),
+            redirect: false,
+        }
     });
     let mut answers = logs.append_stream(tokio_stream::iter(requests)).await.unwrap().into_inner();
     let earlier = answers.message().await.unwrap().expect("an answer").result;

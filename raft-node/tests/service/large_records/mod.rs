@@ -149,7 +149,11 @@ async fn streams_multi_appends_and_tails_carry_the_largest_record() {
     let values = ["before", &largest, "after"];
     let requests = values.map(|value| {
         let part = Some(part(LOG, &[value], Default::default()));
-        AppendStreamRequest { tag: 0, append: Some(AppendRequest { part, ..Default::default() }) }
+        AppendStreamRequest {
+            tag: 0,
+            append: Some(AppendRequest { part, ..Default::default() }),
+            redirect: false,
+        }
     });
     let mut answers = logs.append_stream(tokio_stream::iter(requests)).await.unwrap().into_inner();
     for _ in values {

@@ -63,7 +63,8 @@ async fn a_false_sent_size_is_bounded() {
 
 /// Sends the parts on one stream, and returns their answers.
 async fn pipeline(logs: &mut Logs, parts: Vec<AppendPart>) -> Vec<Answer> {
-    let tagged = |(tag, part)| AppendStreamRequest { tag, append: Some(request(part)) };
+    let tagged =
+        |(tag, part)| AppendStreamRequest { tag, append: Some(request(part)), redirect: false };
     let requests: Vec<_> = (0..).zip(parts).map(tagged).collect();
     let count = requests.len() as u64;
     let mut stream = logs.append_stream(tokio_stream::iter(requests)).await.unwrap().into_inner();

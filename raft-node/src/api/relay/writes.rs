@@ -1,0 +1,99 @@
+//! Forwards a write to the leader of its log's group, unless its caller has asked for redirects.
+
+use futures::future::BoxFuture;
+use quorate_proto::{
+    FORWARDED_TO,
+    rpc::{self, AnyAnswer, AnyRequest, Unary},
+    v1::{Effect, ErrorKind},
+};
+use quorate_state_machine::{level::FormatLevel, types::GroupId};
+use tonic::{Response, Status};
+
+use super::Errand;
+use crate::{
+    api::{
+        access::{Caller, Needs},
+        context::Context,
+        errors::ApiError,
+    },
+    raft::group::Leader,
+    replicas::NoReplica,
+    write::admission::Permit,
+};
+
+/// Where a write is forwarded to.
+#[derive(Clone)]
+pub(in crate::api) struct Destination {
+    pub group: GroupId,
+    pub leader: Leader,
+}
+
+/// `None`: this node answers the write, if only with a redirect.
+pub(in crate::api) fn destination(
+    context: &Context,
+    caller: &Caller,
+    request: &dyn Needs,
+) -> Option<Destination> {
+    if caller.wants_redirects || caller.relayed.is_some() || !context.relay.is_enabled() {
+        return None;
+    }
+    // The nodes of the previous release accept no write on behalf of a principal.
+    if context.levels.of_cluster() < FormatLevel::V0_11 {
+        return None;
+    }
+    // A write needs a permission on each of its logs, and they are all in one group.
+    let mut needs = Vec::new();
+    request.needs(&mut needs);
+    let group = GroupId(context.replicas.layout().group_of(needs.first()?.1?));
+    let leader = match context.replicas.get(group) {
+        Ok(replica) => replica.group().leader()?,
+        Err(NoReplica(_, holder)) => holder?,
+    };
+    let is_elsewhere = leader.id != context.node_id && !leader.client_address.is_empty();
+    is_elsewhere.then_some(Destination { group, leader })
+}
+
+/// Counts a forwarded request in the bytes that its tenant may forward at a time.
+pub(super) fn admit(context: &Context, caller: &Caller, bytes: usize) -> Result<Permit, ApiError> {
+    if context.stop.is_cancelled() {
+        return Err(ApiError::shutting_down());
+    }
+    let tenant = context.access.tenant_of_caller(context, caller);
+    let admitted = context.relay.writes.admit_for(tenant, bytes);
+    Ok(admitted.inspect_err(|_| context.metrics.admission_refused())?)
+}
+
+pub(super) fn unexpected_answer(to: &Leader) -> ApiError {
+    let why = format!("node {} did not answer the write. It may have taken effect", to.id);
+    ApiError::of_write(ErrorKind::Unavailable, Effect::Unknown, why)
+}
+
+/// Forwards a call with one answer, which names the leader in a header.
+pub(in crate::api) async fn forward<Q: Unary>(
+    errand: Errand<'_>,
+    to: Destination,
+    request: Q,
+) -> Result<Response<Q::Answer>, Status> {
+    let answer = send(errand, &to, request.into()).await?;
+    let mut response =
+        Response::new(Q::answer(answer).ok_or_else(|| unexpected_answer(&to.leader))?);
+    if let Ok(address) = to.leader.client_address.parse() {
+        response.metadata_mut().insert(FORWARDED_TO, address);
+    }
+    Ok(response)
+}
+
+/// Boxed, so that it is compiled once, and the futures of local writes don't grow.
+fn send<'a>(
+    errand: Errand<'a>,
+    to: &'a Destination,
+    request: AnyRequest,
+) -> BoxFuture<'a, Result<AnyAnswer, ApiError>> {
+    Box::pin(async move {
+        let _permit = admit(errand.context, errand.caller, request.encoded_len())?;
+        let effect = if request.method().is_write() { Effect::Unknown } else { Effect::None };
+        let request = errand.request(request, &[to.group])?;
+        let answer = errand.call(&to.leader, effect, |channel| rpc::call(channel, request)).await;
+        Ok(answer.map_err(|error| error.in_group(to.group))?.0)
+    })
+}
