@@ -12,6 +12,11 @@ use super::cluster::Cluster;
 async fn a_node_reports_whether_it_is_serving() {
     let cluster = Cluster::start(3, "").await;
     let leader = cluster.leader().await;
+    let is_ready = async || match cluster.get(leader, "/readyz").await {
+        (200, _) => Ok(()),
+        (_, why) => Err(why),
+    };
+    quorate_local::until(super::cluster::TIMEOUT, is_ready).await.expect("the new leader is ready");
     let mut health = HealthClient::new(cluster.channel_for(leader, ""));
     let mut asked = async |service: &str| {
         let request = HealthCheckRequest { service: service.to_owned() };

@@ -137,6 +137,6 @@ impl Forwarded {
         let Self { to, deadline, answer } = self;
         let answer =
             async { answer.await.unwrap_or_else(|_| Err(writes::unexpected_answer(&to.leader))) };
-        deadline.run(answer, Effect::Unknown).await.map_err(|error| error.in_group(to.group))
+        deadline.run(answer, Effect::Unknown).await.map_err(|error| to.explain(error))
     }
 }

@@ -28,6 +28,17 @@ pub(in crate::api) struct Destination {
     pub leader: Leader,
 }
 
+impl Destination {
+    /// Adds where the write went to an error that concerns the way there, or the group.
+    pub(super) fn explain(&self, mut error: ApiError) -> ApiError {
+        if matches!(error.0.kind(), ErrorKind::Unavailable | ErrorKind::Deadline) {
+            let Leader { id, client_address, .. } = &self.leader;
+            error.0.message += &format!(" (node {id} leads, at {client_address})");
+        }
+        error.in_group(self.group)
+    }
+}
+
 /// `None`: this node answers the write, if only with a redirect.
 pub(in crate::api) fn destination(
     context: &Context,
@@ -94,6 +105,6 @@ fn send<'a>(
         let effect = if request.method().is_write() { Effect::Unknown } else { Effect::None };
         let request = errand.request(request, &[to.group])?;
         let answer = errand.call(&to.leader, effect, |channel| rpc::call(channel, request)).await;
-        Ok(answer.map_err(|error| error.in_group(to.group))?.0)
+        Ok(answer.map_err(|error| to.explain(error))?.0)
     })
 }
