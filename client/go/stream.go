@@ -79,6 +79,8 @@ func (s *appendStream) run(ctx context.Context, c *Client) *Error {
 	if err != nil {
 		return err
 	}
+	// Each request asks for itself, because the stream may outlast this choice.
+	shown.wantsRedirects = false
 	stream, failure := node.stub.AppendStream(shown.onto(ctx), withBatchCodec)
 	if failure != nil {
 		return shown.checkRefusal(fromStatus(failure, true, s.to))

@@ -110,7 +110,8 @@ impl AuthorizedChannel {
             Box::pin(check.run(channel.clone(), credentials, needed)).await?;
         }
         add_credentials(request.headers_mut());
-        if !balancer.needs_forwarding() {
+        // Each request of a stream of appends asks for itself, because the stream may outlast this choice.
+        if !balancer.needs_forwarding() && !request.uri().path().ends_with("/AppendStream") {
             request.headers_mut().insert(REDIRECT, HeaderValue::from_static("true"));
         }
         poll_fn(|context| channel.poll_ready(context)).await?;

@@ -344,6 +344,27 @@ fn an_expired_key_is_a_deletion_for_a_follower() {
 }
 
 #[test]
+fn a_longer_default_brings_back_expired_rows_only_while_expiry_is_off() {
+    let cluster = Cluster::of(1);
+    let is_absent = |table: &str| !cluster.quorate(&["get", table, "k"]).status.success();
+    for table in ["saved", "gone"] {
+        ok(&cluster, &format!("log create {table} --table --default-ttl 100ms"));
+        ok(&cluster, &format!("log table-limits {table} --expiry off"));
+        ok(&cluster, &format!("put {table} k v"));
+        cluster.wait("the row to expire", |_| is_absent(table));
+    }
+    let saved = cluster.quorate(&words("log table-limits saved --default-ttl 1h --expiry on"));
+    let notes = text(&saved.stderr);
+    assert!(notes.contains("readable again") && !notes.contains("deleted"), "{notes}");
+    assert!(!is_absent("saved"));
+
+    ok(&cluster, "log table-limits gone --expiry on");
+    ok(&cluster, "log table-limits gone --default-ttl 1h");
+    assert!(is_absent("gone"));
+    assert_eq!(cluster.next_offset("gone"), 2, "its deletion is a record");
+}
+
+#[test]
 fn many_rows_are_sized_scanned_in_reverse_and_deleted_by_prefix() {
     let cluster = with_table();
     let keys: Vec<String> = (0..2500).map(|n| format!("a/{n:04}")).chain(["b".into()]).collect();

@@ -181,7 +181,7 @@ async fn submit(
 ) -> Result<Pending, ApiError> {
     let longest = Deadline::default_for_streams();
     let mut caller = context.access.admit(context, credentials, &request, longest).await?;
-    caller.wants_redirects = request.redirect;
+    caller.wants_redirects |= request.redirect;
     let deadline = match request.append.as_ref().map_or(0, |append| append.timeout_ms) {
         0 => longest,
         ms => Deadline::after_progress(Duration::from_millis(ms).min(longest.left())),

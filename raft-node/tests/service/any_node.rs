@@ -55,6 +55,15 @@ async fn a_follower_forwards_writes_and_names_the_leader_unless_it_is_asked_for_
 
     let hint = refused(logs.append(redirected(one("a", "z"))).await, ErrorKind::NotLeader);
     assert_eq!(hint.leader.expect("a hint").address, cluster.url(leader));
+    let by_header = redirected(futures::stream::iter([numbered("a", 0)]));
+    let by_field = AppendStreamRequest { redirect: true, ..numbered("a", 0) };
+    for call in [by_header, tonic::Request::new(futures::stream::iter([by_field]))] {
+        let answer = logs.append_stream(call).await.unwrap().into_inner().message().await.unwrap();
+        let Some(Answer::Error(refusal)) = answer.unwrap().result else {
+            panic!("it is forwarded")
+        };
+        assert_eq!(refusal.kind(), ErrorKind::NotLeader);
+    }
     // A call is forwarded once.
     let mut again = tonic::Request::new(one("a", "z"));
     again.metadata_mut().insert("quorate-relayed", "1 0".parse().unwrap());

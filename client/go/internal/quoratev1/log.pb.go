@@ -1979,7 +1979,7 @@ type AppendStreamRequest struct {
 	// Chosen by the client and returned with the response.
 	Tag    uint64         `protobuf:"varint,1,opt,name=tag,proto3" json:"tag,omitempty"`
 	Append *AppendRequest `protobuf:"bytes,2,opt,name=append,proto3" json:"append,omitempty"`
-	// Takes the place of the header `quorate-redirect`: a node that doesn't lead refuses this append with NOT_LEADER
+	// Like the header `quorate-redirect`, for this append alone: a node that doesn't lead refuses it with NOT_LEADER
 	// instead of forwarding it.
 	Redirect      bool `protobuf:"varint,3,opt,name=redirect,proto3" json:"redirect,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -76,12 +76,12 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// Any node serves any call. One that doesn't lead the log's group forwards a write to the leader, once, and names the
-// leader's address in the response header `quorate-forwarded-to`. If it loses the leader's answer, the effect is UNKNOWN.
-// While it knows no leader, it refuses with NOT_LEADER.
+// Any node serves any call. One that doesn't lead the log's group forwards a write to the leader, once, and a call
+// with one answer names the leader's address in the response header `quorate-forwarded-to`. If the node loses the leader's
+// answer, the effect is UNKNOWN. While it knows no leader, it refuses with NOT_LEADER.
 //
-// A client that can reach all nodes may save that hop. With the request header `quorate-redirect`, it gets NOT_LEADER
-// and the leader's address instead.
+// A client that can reach all nodes may save that hop. With the request header `quorate-redirect`, of any value, it
+// gets NOT_LEADER and the leader's address instead.
 //
 // An RPC with an `idempotency_level` may be sent again whatever the effect of the first attempt.
 type LogServiceClient interface {
@@ -513,12 +513,12 @@ func (c *logServiceClient) DeleteRows(ctx context.Context, in *DeleteRowsRequest
 // All implementations must embed UnimplementedLogServiceServer
 // for forward compatibility.
 //
-// Any node serves any call. One that doesn't lead the log's group forwards a write to the leader, once, and names the
-// leader's address in the response header `quorate-forwarded-to`. If it loses the leader's answer, the effect is UNKNOWN.
-// While it knows no leader, it refuses with NOT_LEADER.
+// Any node serves any call. One that doesn't lead the log's group forwards a write to the leader, once, and a call
+// with one answer names the leader's address in the response header `quorate-forwarded-to`. If the node loses the leader's
+// answer, the effect is UNKNOWN. While it knows no leader, it refuses with NOT_LEADER.
 //
-// A client that can reach all nodes may save that hop. With the request header `quorate-redirect`, it gets NOT_LEADER
-// and the leader's address instead.
+// A client that can reach all nodes may save that hop. With the request header `quorate-redirect`, of any value, it
+// gets NOT_LEADER and the leader's address instead.
 //
 // An RPC with an `idempotency_level` may be sent again whatever the effect of the first attempt.
 type LogServiceServer interface {

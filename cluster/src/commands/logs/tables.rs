@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_client::{
-    Client, Consistency, LogInfo, OnFull, RetentionPolicy,
+    Client, Consistency, LimitKind, LogInfo, OnFull, RetentionPolicy,
     table::{TableLimits, TableLimitsChange},
 };
 use quorate_kit::{
@@ -56,6 +56,15 @@ pub(super) fn note_retention(log: &LogInfo, output: Output) {
              `quorate log table-limits --help`",
         );
     }
+}
+
+/// The table as it will be after a change of its default.
+fn with_default_ttl(log: &LogInfo, ttl: Option<Duration>) -> LogInfo {
+    let mut log = log.clone();
+    if let Some(limits) = log.table.as_mut().and_then(|table| table.limits.as_mut()) {
+        limits.default_ttl_ms = ttl.map(|ttl| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX));
+    }
+    log
 }
 
 /// A shorter default deletes existing rows, so it needs a confirmation, also in a script.
@@ -177,9 +186,12 @@ pub(super) async fn run(
     if let Some(ttl) = given.default_ttl {
         confirm_ttl(&log, ttl, *yes, output)?;
     }
+    let unset: Vec<LimitKind> = unset.iter().map(|limit| (*limit).into()).collect();
+    let old_ttl = default_ttl(&log);
+    let new_ttl = given.default_ttl.or(old_ttl.filter(|_| !unset.contains(&LimitKind::DefaultTtl)));
     match expiry {
         Some(Switch::On) if is_expiry_off(&log) => {
-            confirm_expiry(client, &log, *yes, output).await?
+            confirm_expiry(client, &with_default_ttl(&log, new_ttl), *yes, output).await?
         }
         Some(Switch::Off) => log = client.set_expiry(name, false, Some(log.incarnation)).await?,
         _ => {}
@@ -188,9 +200,16 @@ pub(super) async fn run(
         let change = TableLimitsChange {
             set: given.over(TableLimits::default()),
             default_ttl: given.default_ttl,
-            unset: unset.iter().map(|limit| (*limit).into()).collect(),
+            unset,
         };
         log = client.change_table_limits(name, &change, Some(log.incarnation)).await?;
+        let is_longer = old_ttl.is_some_and(|old| new_ttl.is_none_or(|new| new > old));
+        if is_longer && is_expiry_off(&log) {
+            output.note(
+                "expiry was off, so rows that had expired only by the old default are readable again; \
+                 restart the table's followers and caches",
+            );
+        }
     }
     if matches!(expiry, Some(Switch::On)) {
         log = client.set_expiry(name, true, Some(log.incarnation)).await?;
