@@ -151,7 +151,6 @@ async fn a_forwarded_stream_keeps_its_order_and_tells_the_truth_when_the_leader_
     let mut answers = stream.expect("a stream").into_inner();
     (0..IN_FLIGHT).for_each(|tag| requests.send(numbered("a", tag)).unwrap());
     let (mut acknowledged, mut unknown) = (Vec::new(), Vec::new());
-    let mut failures = 0;
     for tag in 0.. {
         let answer = answers.next().await.expect("the stream stays open").expect("an answer");
         assert_eq!(answer.tag, tag);
@@ -159,19 +158,22 @@ async fn a_forwarded_stream_keeps_its_order_and_tells_the_truth_when_the_leader_
             Answer::Ok(done) => acknowledged.push((done.part.unwrap().first_offset, tag)),
             Answer::Error(error) => {
                 assert!(error.retryable && tag > 200, "{error:?}");
-                failures += 1;
+                if cluster.is_running(leader) {
+                    cluster.kill(leader);
+                }
                 unknown.extend((error.effect() == Effect::Unknown).then_some(tag));
             }
         }
+        // The kill follows the first failure, so that appends are sure to be on their way.
         if tag == 200 {
-            cluster.kill(leader);
+            cluster.pause(leader);
         }
         if acknowledged.len() == 600 {
             break;
         }
         requests.send(numbered("a", tag + IN_FLIGHT)).unwrap();
     }
-    assert!(failures > 0, "the kill has interrupted nothing");
+    assert!(!unknown.is_empty(), "the appends that were on their way may have arrived");
     assert!(acknowledged.is_sorted(), "offsets rise with the order of the requests");
     let (stored, _) =
         read(&mut cluster.logs(follower), all("a", Level::Linearizable)).await.unwrap();
@@ -188,26 +190,25 @@ async fn a_forwarded_stream_keeps_its_order_and_tells_the_truth_when_the_leader_
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forwarded_appends_do_not_hold_up_a_drain() {
     let (cluster, leader, follower) = cluster_with_log().await;
-    let (requests, unsent) = mpsc::unbounded_channel();
-    let stream = cluster.logs(follower).append_stream(UnboundedReceiverStream::new(unsent)).await;
-    let mut answers = stream.expect("a stream").into_inner();
-    (0..200).for_each(|tag| requests.send(numbered("a", tag)).unwrap());
-    let appending = async {
-        for tag in 200.. {
-            assert!(matches!(
-                answers.message().await.unwrap().unwrap().result,
-                Some(Answer::Ok(_))
-            ));
-            requests.send(numbered("a", tag)).unwrap();
-        }
+    // This append is in flight for as long as the third node is silent.
+    cluster.pause(3 - leader - follower);
+    let mut logs = cluster.logs(follower);
+    let appending = logs.append(AppendRequest { ack: Ack::All.into(), ..one("a", "x") });
+    let draining = async {
+        let is_forwarded = async || {
+            let (values, _) =
+                read(&mut cluster.logs(leader), all("a", Level::Eventual)).await.unwrap();
+            (values == ["x"]).then_some(()).ok_or("the leader lacks the record")
+        };
+        until(TIMEOUT, is_forwarded).await.expect("it is forwarded");
+        let drain = DrainRequest { for_ms: 60_000, force: true, ..Default::default() };
+        cluster.admin(follower).drain(drain).await
     };
-    let mut admin = cluster.admin(follower);
-    let drain = DrainRequest { for_ms: 60_000, force: true, ..Default::default() };
     tokio::select! {
-        () = appending => unreachable!("the appends go on"),
-        drained = admin.drain(drain) => assert!(drained.expect("a drain").get_ref().until_ms > 0),
+        biased;
+        appended = appending => panic!("the drain has waited for the append: {appended:?}"),
+        drained = draining => assert!(drained.expect("a drain").get_ref().until_ms > 0),
     }
-    assert_eq!(cluster.leader().await, leader);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
