@@ -1,12 +1,17 @@
 //! A repeated append gets its original offsets from every leader, even from one that knows the
 //! producer only from a snapshot, and after all nodes were killed.
 
+use quorate_local::until;
 use quorate_proto::{
     admin::v1::TransferLeaderRequest,
     v1::{AppendConditions, AppendedPart, ErrorKind, Level, Producer},
 };
 
-use crate::service::{all, append, append_if, cluster::Cluster, create, read, refused};
+use crate::service::{
+    all, append, append_if,
+    cluster::{Cluster, TIMEOUT},
+    create, read, refused,
+};
 
 /// More than the log remembers for a producer.
 const SEQUENCES: u64 = 100;
@@ -77,7 +82,9 @@ async fn every_leader_recognizes_repeated_appends() {
 
     let to = absent as u64 + 1;
     let transfer = TransferLeaderRequest { group: 0, to };
-    cluster.admin(leader).transfer_leader(transfer).await.expect("it can lead");
+    // The leader may not have heard the restarted node's answer yet.
+    let hand_over = async || cluster.admin(leader).transfer_leader(transfer).await;
+    until(TIMEOUT, hand_over).await.expect("it can lead");
     assert_eq!(cluster.leader().await, absent);
     repeat(&cluster, absent, &mut original).await;
 
