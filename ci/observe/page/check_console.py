@@ -223,7 +223,7 @@ def it_opens_on_topics_tables_and_queues(browser: Browser, _: Cluster, pictures:
             tab.go("#/logs/files")
             tab.shows("0 records, 500 KiB with its 1 row")
             # Partitions must not vanish with the log that defines their topic.
-            cluster.call("DELETE", "orders")
+            cluster.call("DELETE", "orders", "?partition=0")
             tab.go("#/?q=orders")
             tab.has("td.kind", ["partition", "partition", "partition", "log"])
 

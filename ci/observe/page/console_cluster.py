@@ -109,7 +109,7 @@ class Cluster:
     def append(self, log: str, records: list[Any]) -> None:
         """Creates the log if it is missing."""
         self.call("PUT", log)
-        self.call("POST", log, "/records", records)
+        self.call("POST", log, "/records?partition=0", records)
 
 
 @contextlib.contextmanager

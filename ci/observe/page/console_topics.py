@@ -16,8 +16,8 @@ def topic_with_lag(cluster: Cluster, name: str) -> None:
     for index, log in enumerate([name, f"{name}/1", f"{name}/2", f"{name}/3"]):
         for _ in range(index + 1):
             cluster.append(log, numbered(range(10)))
-        cluster.call("PUT", log, "/cursors/billing", {"to": 10})
-    cluster.call("PUT", name, "/cursors/kafka:search", {"to": "end"})
+        cluster.call("PUT", log, "/cursors/billing?partition=0", {"to": 10})
+    cluster.call("PUT", name, "/cursors/kafka:search?partition=0", {"to": "end"})
 
 
 def append_later(cluster: Cluster, log: str, records: list[object]) -> int:

@@ -51,7 +51,8 @@ async def run(client: quorate.Client, command: Json) -> Json:  # noqa: PLR0911, 
             return {}
         case "append":
             conditions = {key: command[key] for key in ("expected_offset", "writer_epoch") if key in command}
-            return await result(client.append(log, command["records"], **conditions))
+            records = [quorate.Record(value, key=command.get("key")) for value in command["records"]]
+            return await result(client.append(log, records, **conditions))
         case "append_each":
             appends = [result(client.append(log, record)) for record in command["records"]]
             return {"results": await asyncio.gather(*appends)}

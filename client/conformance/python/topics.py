@@ -27,7 +27,7 @@ async def call_topic(client: quorate.Client, command: Json) -> Json:
         case "grow":
             await client.grow_topic(topic, partitions=command["partitions"])
         case "delete":
-            await client.delete_topic(topic)
+            await (client.delete_log(topic) if command.get("by") == "log" else client.delete_topic(topic))
         case "put":
             table = client.table(topic, partition=command.get("partition"))
             await table.put(command["key"], command["value"], **_condition(command))
@@ -76,7 +76,7 @@ def _described(partition: int, record: quorate.ReadRecord) -> Json:
 
 
 async def _send(client: quorate.Client, command: Json) -> Json:
-    async with client.topic_producer(command["log"]) as producer:
+    async with client.topic_producer(command["log"], writer_epoch=command.get("writer_epoch")) as producer:
         sent = [await producer.send(value, key=value.partition(":")[0]) for value in command["records"]]
     results = [{"offset": (await one.result()).first_offset} for one in sent]
     return {"partitions": [one.partition for one in sent], "results": results}
@@ -125,18 +125,29 @@ async def _lag(client: quorate.Client, command: Json) -> Json:
 
 
 async def _cursors(client: quorate.Client, command: Json) -> Json:
+    if command["by"] == "log":
+        cursors = await client.cursors(command["log"])
+        return {"cursors": [[command["log"], cursor.name, cursor.behind_records] for cursor in cursors]}
     logs = {"topic" if command["by"] == "topic" else "log_prefix": command["log"]}
     listed = client.list_cursors(**logs, cursor=command.get("cursor"))
     return {"cursors": [[one.log, one.cursor.name, one.cursor.behind_records] async for one in listed]}
 
 
+async def _retain(client: quorate.Client, command: Json) -> Json:
+    topic = command["log"]
+    await client.set_retention(topic, quorate.Retention(max_age=command["max_age_ms"] / 1000))
+    ages = []
+    for partition in range(command["partitions"]):
+        retention = (await client.describe_log(f"{topic}/{partition}" if partition else topic)).log.retention
+        ages.append(round(retention.max_age * 1000) if retention and retention.max_age else None)
+    return {"max_age_ms": ages}
+
+
 async def _released(client: quorate.Client, command: Json) -> Json:
-    log = command["log"]
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
         for _ in range(2):
-            reader = client.read(log) if command["with"] == "read" else client.table(log).scan()
-            values = [text(one.value) for one in await reader.collect()]
+            values = [text(one.value) for one in await client.read(command["log"]).collect()]
     return {"values": values, "warnings": len(caught)}
 
 
@@ -151,5 +162,6 @@ _QUESTIONS = {
     "tail": _tail,
     "lag": _lag,
     "cursors": _cursors,
+    "retain": _retain,
     "released": _released,
 }

@@ -13,7 +13,7 @@ import { callTopic } from "./topics.mjs";
 /**
  * A command from the harness. The README lists them.
  * @typedef {{
- *   do: string, log: string, records: string[], expected_offset?: number, writer_epoch?: number,
+ *   do: string, log: string, records: string[], expected_offset?: number, writer_epoch?: number, key?: string,
  *   batch?: number, flush_every?: number, producer?: string, from?: number, count: number, timeout_ms?: number,
  *   to: string, before: number, since_ms?: number, skip_trimmed?: boolean, cursor: string, until: string,
  *   lease_ms?: number, attempts: number, shared?: boolean, topic?: boolean, fail: string[],
@@ -57,8 +57,11 @@ async function run(quorate, command) {
     case "create":
       await quorate.putLog(log);
       return {};
-    case "append":
-      return result(quorate.append(log, records, { expectedOffset, writerEpoch: command.writer_epoch }));
+    case "append": {
+      const { key } = command;
+      const given = key === undefined ? records : records.map((value) => ({ key, value }));
+      return result(quorate.append(log, given, { expectedOffset, writerEpoch: command.writer_epoch }));
+    }
     case "append_each":
       return { results: await Promise.all(records.map((record) => result(quorate.append(log, record)))) };
     case "append_multi": {

@@ -8,7 +8,7 @@ import { setTimeout } from "node:timers/promises";
  *   call?: string, log: string, records: string[], cursor: string, partitions?: number, lease_ms?: number,
  *   table?: boolean, defaults?: boolean, key?: string, value?: string, keys?: string[], partition?: number,
  *   expect?: "absent" | "any" | number, prefix?: string, count: number, target?: "oldest" | "end", since_ms?: number,
- *   by?: string, with?: string,
+ *   by?: string, writer_epoch?: number, max_age_ms?: number,
  * }} Command
  */
 
@@ -50,8 +50,11 @@ export async function callTopic(quorate, command) {
       await quorate.updateTopic(log, { partitions });
       return {};
     case "delete":
-      await quorate.deleteTopic(log);
+      await (command.by === "log" ? quorate.deleteLog(log) : quorate.deleteTopic(log));
       return {};
+    case "retain":
+      await quorate.updateRetention(log, { maxAgeMs: command.max_age_ms });
+      return { max_age_ms: (await quorate.topic(log)).partitions.map((partition) => partition.log?.retention?.maxAgeMs) };
     case "list":
       return { topics: Object.fromEntries((await quorate.topics(log)).topics.map((topic) => [topic.name, topic.partitionCount])) };
     case "settings":
@@ -84,6 +87,9 @@ export async function callTopic(quorate, command) {
       return { lag: group?.partitions.map(({ lag }) => lag) };
     }
     case "cursors": {
+      if (command.by === "log") {
+        return { cursors: (await quorate.cursors(log)).map(({ name, behindRecords }) => [log, name, behindRecords]) };
+      }
       const cursors = await collect(quorate.listCursors({ [command.by === "topic" ? "topic" : "logPrefix"]: log, cursor }));
       return { cursors: cursors.map((listed) => [listed.log, listed.name, listed.behindRecords]) };
     }
@@ -125,8 +131,8 @@ function shown({ partition, offset, key, value, headers }) {
  * @param {Command} command
  * @returns {Promise<object>}
  */
-async function send(quorate, { log, records }) {
-  const producer = await quorate.topicProducer(log);
+async function send(quorate, { log, records, writer_epoch: writerEpoch }) {
+  const producer = await quorate.topicProducer(log, { writerEpoch });
   const sent = await Promise.all(records.map((value) => producer.send({ key: value.split(":")[0], value })));
   return { partitions: sent.map(({ partition }) => partition), results: sent.map(({ firstOffset }) => ({ offset: firstOffset })) };
 }
@@ -152,19 +158,18 @@ async function tail(quorate, command) {
 }
 
 /**
- * Makes a call that means partition 0 twice, and counts the warnings.
+ * Reads one log twice, and counts the warnings.
  * @param {Quorate} quorate
  * @param {Command} command
  * @returns {Promise<object>}
  */
-async function released(quorate, { log, with: call }) {
-  const fetchAll = async () => (call === "scan" ? collect(quorate.table(log).scan()) : (await quorate.read(log)).records);
+async function released(quorate, { log }) {
   const { warn } = console;
   let warnings = 0;
   console.warn = () => warnings++;
   try {
-    await fetchAll();
-    const values = (await fetchAll()).map(({ value }) => value);
+    await quorate.read(log);
+    const values = (await quorate.read(log)).records.map(({ value }) => value);
     return { values, warnings };
   } finally {
     console.warn = warn;

@@ -19,12 +19,20 @@ use crate::{
 pub struct Opening {
     client: Client,
     topic: String,
+    writer_epoch: Option<u64>,
     opened: OnceCell<topic::TopicProducer>,
 }
 
 impl Opening {
     async fn open(&self) -> quorate_client::Result<&topic::TopicProducer> {
-        self.opened.get_or_try_init(|| self.client.topic_producer(&self.topic)).await
+        let open = || async {
+            let producer = self.client.topic_producer(&self.topic).await;
+            producer.map(|producer| match self.writer_epoch {
+                Some(epoch) => producer.writer_epoch(epoch),
+                None => producer,
+            })
+        };
+        self.opened.get_or_try_init(open).await
     }
 
     /// Delivers everything, and ends it.
@@ -54,8 +62,8 @@ impl ToPython for Accepted {
 pub struct TopicProducer(Owned<Arc<Opening>>);
 
 impl TopicProducer {
-    pub fn new(client: Client, topic: String) -> (Self, Arc<Opening>) {
-        let opening = Arc::new(Opening { client, topic, opened: OnceCell::new() });
+    pub fn new(client: Client, topic: String, writer_epoch: Option<u64>) -> (Self, Arc<Opening>) {
+        let opening = Arc::new(Opening { client, topic, writer_epoch, opened: OnceCell::new() });
         (Self(Owned::new(opening.clone())), opening)
     }
 }

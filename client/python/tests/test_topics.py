@@ -1,4 +1,4 @@
-"""Calls that cover a whole topic, and the warnings of those that don't. The conformance scenarios have more."""
+"""Calls that cover a whole topic, and the refusals of those that can't. The conformance scenarios have more."""
 
 from __future__ import annotations
 
@@ -74,39 +74,100 @@ def test_a_lost_partition_is_named_instead_of_left_out(client: Client, topic: st
         assert client.table(topic).get("bob").unanswered == [1]
 
 
+def produce(client: Client, topic: str) -> None:
+    with client.producer(topic) as producer:
+        producer.append({"key": "bob", "value": "second"}).result()
+
+
 def first_delivery(client: Client, topic: str) -> None:
     with client.consume(topic, "c") as deliveries:
         next(deliveries)
 
 
-ONE_PARTITION: list[tuple[Callable[[Client, str], object], str]] = [
-    (lambda client, topic: client.read(topic).collect(), "read_topic"),
-    (lambda client, topic: next(client.tail(topic, from_offset=0)), "tail_topic"),
-    (lambda client, topic: client.table(topic).scan().collect(), "scan_topic"),
-    (lambda client, topic: next(client.table(topic).follow()), "scan_topic"),
-    (lambda client, topic: client.table(topic).cached().close(), "scan_topic"),
-    (lambda client, topic: client.cursors(topic), "list_cursors"),
-    (first_delivery, "consume_topic"),
-]
+REFUSED: dict[str, Callable[[Client, str], object]] = {
+    "read": lambda client, topic: client.read(topic).collect(),
+    "tail": lambda client, topic: next(client.tail(topic, from_offset=0)),
+    "scan": lambda client, topic: client.table(topic).scan().collect(),
+    "follow": lambda client, topic: next(client.table(topic).follow()),
+    "cached": lambda client, topic: client.table(topic).cached().close(),
+    "move to an offset": lambda client, topic: client.move_cursor(topic, "c", 1),
+    "cursors": lambda client, topic: client.cursors(topic),
+    "cursor": lambda client, topic: client.cursor(topic, "c"),
+    "preview": lambda client, topic: client.set_retention(topic, quorate.Retention(max_records=1), dry_run=True),
+    "append": lambda client, topic: client.append(topic, {"key": "bob", "value": "second"}),
+    "append_multi": lambda client, topic: client.append_multi([quorate.Part(topic, {"key": "bob", "value": "third"})]),
+    "producer": produce,
+    "trim_log": lambda client, topic: client.trim_log(topic, 1),
+}
 
 
-@pytest.mark.parametrize(("call", "instead"), ONE_PARTITION)
-def test_a_call_that_means_partition_0_warns_once_at_the_line_of_the_program(
-    client: Client, topic: str, call: Callable[[Client, str], object], instead: str
-) -> None:
+def test_every_call_that_takes_a_name_covers_all_partitions_or_is_refused(client: Client, topic: str) -> None:
+    for name, call in REFUSED.items():
+        with pytest.raises(quorate.Invalid, match=r"partition|topic") as raised:
+            call(client, topic)
+        assert raised.value.effect == "NONE", name
+        call(client.single_logs(), topic)
+
+    def logs() -> list[quorate.LogInfo]:
+        return [client.describe_log(name).log for name in (topic, f"{topic}/1")]
+
+    def cursors() -> list[quorate.CursorInfo]:
+        return [listed.cursor for listed in client.list_cursors(topic=topic, cursor="all")]
+
+    client.move_cursor(topic, "all", "end")
+    assert [cursor.behind_records for cursor in cursors()] == [0, 0]
+    client.hold(topic, "all", max_bytes=1 << 20)
+    assert [cursor.hold and cursor.hold.max_bytes for cursor in cursors()] == [1 << 20] * 2
+    assert client.delete_cursor(topic, "all")
+    assert cursors() == []
+
+    client.set_retention(topic, quorate.Retention(max_records=100))
+    client.set_table_limits(topic, quorate.TableLimits(max_bytes=1 << 20))
+    client.set_default_ttl(topic, 3600)
+    client.set_read_level(topic, "linearizable")
+    epoch = client.fence(topic).writer_epoch
+    for log in logs():
+        assert log.retention is not None
+        assert log.table is not None
+        assert (log.retention.max_records, log.level, log.writer_epoch) == (100, "linearizable", epoch)
+        assert (log.table.limits.max_bytes, log.table.default_ttl) == (1 << 20, 3600)
+
+    client.delete_log(topic)
+    assert list(client.list_logs(topic)) == []
+
+
+def test_an_append_without_keys_is_refused_only_with_an_expected_offset(client: Client, log: str) -> None:
+    topic = f"{log}.plain"
+    client.create_topic(topic, partitions=2)
+    with pytest.raises(quorate.Invalid, match=r"partition|topic"):
+        client.append(topic, "refused", expected_offset=0)
+    client.append(topic, "accepted")
+    assert [(partition, record.value) for partition, record in client.read_topic(topic)] == [(0, b"accepted")]
+
+
+def test_a_producer_with_the_epoch_of_a_fence_appends_to_all_partitions(client: Client, topic: str) -> None:
+    epoch = client.fence(topic).writer_epoch
+    with client.topic_producer(topic, writer_epoch=epoch) as producer:
+        sent = [producer.send("second", key=key) for key in ("bob", "ada")]
+    assert [(one.partition, one.result().first_offset) for one in sent] == [(0, 1), (1, 1)]
+    with pytest.raises(quorate.Fenced):
+        client.table(topic).put("ada", "late")
+
+
+def test_a_plain_worker_warns_once_at_the_line_of_the_program(client: Client, topic: str) -> None:
     with warnings.catch_warnings(record=True) as caught:
         warnings.simplefilter("always")
-        call(client.single_logs(), topic)
+        first_delivery(client.single_logs(), topic)
         assert not caught
-        call(client, topic)
-        call(client, topic)
+        first_delivery(client, topic)
+        first_delivery(client, topic)
     (warning,) = caught
     assert (warning.category, warning.filename) == (quorate.TopicWarning, __file__)
     assert "has 2 partitions" in str(warning.message)
-    assert instead in str(warning.message)
+    assert "consume_topic" in str(warning.message)
 
 
-def test_a_table_that_names_partition_0_does_not_warn(client: Client, topic: str) -> None:
+def test_a_table_that_names_partition_0_scans_only_that(client: Client, topic: str) -> None:
     assert [row.key for row in client.table(topic, partition=0).scan()] == [b"bob"]
 
 

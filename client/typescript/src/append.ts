@@ -1,4 +1,4 @@
-import { call, defined, logPath, query, type Request, type Transport } from "./http.js";
+import { call, defined, type InPartition, logPath, partitionParameter, query, type Request, type Transport } from "./http.js";
 
 /** Where appended records are. */
 export interface Appended {
@@ -39,7 +39,7 @@ export interface Durability {
 }
 
 /** Settings of one append. */
-export interface AppendOptions extends Conditions, Durability {
+export interface AppendOptions extends Conditions, Durability, InPartition {
   /**
    * Any text that is new for each append to this log. With the same key and records, the append can be
    * repeated even by another process. Default: a random one for each call.
@@ -60,13 +60,13 @@ export function conditionHeaders(conditions: Conditions): Record<string, string>
   });
 }
 
-export function durabilityQuery(given: Durability, defaults: Durability): string {
+export function durabilityParameters(given: Durability, defaults: Durability): Record<string, string> {
   const receipt = (given.receipt ?? defaults.receipt) === true ? "true" : undefined;
-  return query({ ack: given.ack ?? defaults.ack, receipt });
+  return defined({ ack: given.ack ?? defaults.ack, receipt });
 }
 
-export function appendPath(log: string, given: Durability, defaults: Durability): string {
-  return `${logPath(log)}/records${durabilityQuery(given, defaults)}`;
+export function appendPath(log: string, given: Durability & InPartition, defaults: Durability): string {
+  return `${logPath(log)}/records${query({ ...durabilityParameters(given, defaults), ...partitionParameter(given) })}`;
 }
 
 interface Answer {

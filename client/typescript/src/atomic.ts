@@ -5,13 +5,13 @@ import {
   type Conditions,
   DURABILITY,
   type Durability,
-  durabilityQuery,
+  durabilityParameters,
   randomId,
 } from "./append.js";
 import { checkFields } from "./checks.js";
 import { type Acknowledgement, encodeAcknowledgement } from "./claims.js";
 import { inDoubt, invalid, isKind, QuorateError } from "./errors.js";
-import { call, defined, partitionLog, type Request, type Transport, withJson } from "./http.js";
+import { call, defined, partitionLog, query, type Request, type Transport, withJson } from "./http.js";
 import { KeyOrder } from "./key-order.js";
 import { PartitionedTables } from "./partitioned-tables.js";
 import { type Content, field, type NewRecord, toWire } from "./records.js";
@@ -61,7 +61,8 @@ interface Answer {
 
 interface EncodedPart {
   log: string;
-  topic: true | undefined;
+  /** `false` if the caller has named the partition. */
+  topic: boolean | undefined;
   records: unknown[];
 }
 
@@ -149,7 +150,7 @@ export class AtomicAppends {
   #send(transport: Transport, parts: object[], options: AppendMultiOptions): Promise<Appended[]> {
     const request: Request = {
       method: "POST",
-      path: `/v1/appends${durabilityQuery(options, this.defaults)}`,
+      path: `/v1/appends${query(durabilityParameters(options, this.defaults))}`,
       headers: defined({ "Idempotency-Key": options.idempotencyKey }),
       repeatable: true,
       deduplicated: true,
@@ -204,7 +205,7 @@ function encodeParts(parts: readonly (Partial<Part> & { log: string })[]): Encod
     const onlyChecks = part.keys !== undefined && Array.isArray(records) && records.length === 0;
     return {
       log: partitionLog(part.log, part.partition),
-      topic: isForTable(part) && part.partition === undefined ? true : undefined,
+      topic: part.partition === undefined ? isForTable(part) || undefined : false,
       records: onlyChecks ? [] : toWire(records),
       expected_offset: part.expectedOffset,
       writer_epoch: part.writerEpoch,

@@ -2,10 +2,10 @@ import { bookmarkAt } from "./append.js";
 import { checkFields } from "./checks.js";
 import { invalid, QuorateError } from "./errors.js";
 import { type Change, type Step, steps } from "./follow.js";
-import { call, logPath, sleep, type Transport } from "./http.js";
+import { call, logPath, query, sleep, type Transport } from "./http.js";
 import { type LogState, logState } from "./read.js";
 import type { Content } from "./records.js";
-import { checkKeys, encodeKey, GET_OPTIONS, type GetOptions, lookUp, type Row } from "./rows.js";
+import { checkKeys, encodeKey, GET_OPTIONS, type GetOptions, lookUp, type Row, type Target } from "./rows.js";
 
 /** Settings of a cache. */
 export interface CacheOptions {
@@ -72,7 +72,7 @@ const MAX_PENDING_PROOFS = 16;
  */
 export class Cache {
   readonly #transport: Transport;
-  readonly #table: string;
+  readonly #target: Target;
   readonly #prefix: string;
   readonly #rows = new Map<string, Row>();
   readonly #defaultBound: Bound | undefined;
@@ -90,26 +90,26 @@ export class Cache {
   #proof: Proof | undefined;
   #pending: Proof[] = [];
 
-  private constructor(transport: Transport, table: string, prefix: Content, defaultBound: Bound | undefined) {
+  private constructor(transport: Transport, target: Target, prefix: Content, defaultBound: Bound | undefined) {
     this.#defaultBound = defaultBound;
     this.#transport = transport;
-    this.#table = table;
+    this.#target = target;
     this.#prefix = encodeKey(prefix);
   }
 
   /** Use {@link Table.cached}. */
-  static async open(transport: Transport, table: string, options: CacheOptions): Promise<Cache> {
+  static async open(transport: Transport, target: Target, options: CacheOptions): Promise<Cache> {
     checkFields("the options of cached", options, ["prefix", "refreshMs", "maxStalenessMs", "signal"]);
     const { prefix = "", refreshMs = 1000, signal } = options;
     signal?.throwIfAborted();
-    const cache = new Cache(transport, table, prefix, options.maxStalenessMs);
+    const cache = new Cache(transport, target, prefix, options.maxStalenessMs);
     const ended = cache.#ended.signal;
     const end = (reason: unknown): void => { cache.#end(reason); };
     signal?.addEventListener("abort", () => { cache.#close(signal.reason); }, { signal: cache.#closed.signal });
     await new Promise<void>((loaded, failed) => {
       ended.addEventListener("abort", () => { failed(ended.reason as Error); });
       const scanned = new Promise<void>((synced) => {
-        cache.#follow(steps(transport, table, { prefix, signal: ended }, refreshMs), synced).catch(end);
+        cache.#follow(steps(transport, target, { prefix, signal: ended }, refreshMs), synced).catch(end);
       });
       scanned.then(() => cache.#refresh(refreshMs, loaded)).catch(end);
     }).catch((error: unknown) => {
@@ -161,7 +161,7 @@ export class Cache {
       const bookmark = bookmarkAt(this.#reached.incarnation, this.#reached.nextOffset);
       return { rows, local: true, bookmark, ...(ageMs === undefined ? {} : { ageMs }) };
     }
-    const found = await this.#proving(() => lookUp(this.#transport, { table: this.#table, partition: 0 }, keys, options));
+    const found = await this.#proving(() => lookUp(this.#transport, this.#target, keys, options));
     const age = found.ageMs === undefined ? {} : { ageMs: found.ageMs };
     return { rows: found.rows, local: false, bookmark: found.bookmark, ...age };
   }
@@ -244,7 +244,9 @@ export class Cache {
 
   async #refresh(everyMs: number, described: () => void): Promise<never> {
     const { signal } = this.#ended;
-    const request = { method: "GET", path: `${logPath(this.#table)}?max_staleness=any`, repeatable: true, signal } as const;
+    const { table, partition } = this.#target;
+    const path = logPath(table) + query({ max_staleness: "any", partition });
+    const request = { method: "GET", path, repeatable: true, signal } as const;
     const describe = async (response: Response): Promise<LogState> => {
       const log = (await response.json()) as { table?: { default_ttl_ms?: number | null } | null };
       this.#defaultTtlMs = log.table?.default_ttl_ms ?? undefined;

@@ -16,7 +16,7 @@ import { acknowledge, type Acknowledgement, claim, type Claimed, type ClaimOptio
 import * as cursors from "./cursors.js";
 import { invalid } from "./errors.js";
 import { Gateways, type OtherGateway } from "./gateways.js";
-import { partitionLog, type Transport } from "./http.js";
+import type { InPartition, Transport } from "./http.js";
 import type { Lock } from "./lock.js";
 import { type LockOptions, LockRequest, type TryLockOptions } from "./lock-request.js";
 import * as logs from "./logs.js";
@@ -25,13 +25,13 @@ import { encodeAll, type NewRecord } from "./records.js";
 import { Schedule } from "./schedule.js";
 import { Table } from "./table.js";
 import { tail, type TailedRecord, type TailOptions } from "./tail.js";
-import { TopicProducer } from "./topic-producer.js";
+import { TopicProducer, type TopicProducerOptions } from "./topic-producer.js";
 import * as topicReads from "./topic-reads.js";
 import { TopicWorker, type TopicWorkerOptions } from "./topic-worker.js";
 import * as topics from "./topics.js";
 import { Warnings } from "./warnings.js";
 import { Worker } from "./worker.js";
-import type { WorkerOptions } from "./worker-options.js";
+import { checkOptions, type WorkerOptions } from "./worker-options.js";
 import { type Producer, Writer } from "./writer.js";
 
 /** Settings of a client. By default, appends wait for a quorum and have no receipt. */
@@ -52,13 +52,8 @@ export interface Options extends Durability {
   fetch?: typeof fetch;
 }
 
-/** Which partition of a topic a call uses. */
-export interface InPartition {
-  partition?: number;
-}
-
 /** Settings of a producer. */
-export type ProducerOptions = Durability & Omit<Conditions, "expectedOffset">;
+export type ProducerOptions = Durability & InPartition & Omit<Conditions, "expectedOffset">;
 
 /**
  * A client of one gateway.
@@ -77,7 +72,7 @@ export class Quorate {
   readonly #durability: Durability;
   readonly #atomic: AtomicAppends;
   readonly #warnings = new Warnings();
-  /** By path, which includes the durability. */
+  /** By path, which includes the durability and the partition. */
   readonly #writers = new Map<string, Writer>();
 
   constructor(url: string | URL, options: Options = {}) {
@@ -100,10 +95,12 @@ export class Quorate {
   /**
    * Appends one record or several, exactly once, and returns when they are on the disks of a majority. Calls for the
    * same log keep their order and are sent together, unless they have conditions, a key, a signal or another durability.
+   *
+   * A topic with several partitions refuses keyed records and an expected offset: use {@link topicProducer}, or name the partition.
    */
   async append(log: string, records: NewRecord | readonly NewRecord[], options: AppendOptions = {}): Promise<Appended> {
     const own = [...CONDITIONS, "idempotencyKey", "signal"] as const;
-    checkFields("the options of append", options, [...own, ...DURABILITY]);
+    checkFields("the options of append", options, [...own, ...DURABILITY, "partition"]);
     const path = appendPath(log, options, this.#durability);
     if (own.some((name) => options[name] !== undefined)) {
       const headers = { "Idempotency-Key": options.idempotencyKey ?? randomId(), ...conditionHeaders(options) };
@@ -116,7 +113,7 @@ export class Quorate {
 
   /** Returns a producer, whose appends keep their order and all have these settings, such as a writer epoch. */
   producer(log: string, options: ProducerOptions = {}): Producer {
-    checkFields("the options of producer", options, ["writerEpoch", "incarnation", ...DURABILITY]);
+    checkFields("the options of producer", options, ["writerEpoch", "incarnation", ...DURABILITY, "partition"]);
     return new Writer(this.#transport, appendPath(log, options, this.#durability), conditionHeaders(options));
   }
 
@@ -128,9 +125,9 @@ export class Quorate {
     return this.#atomic.append(this.#transport, parts, options);
   }
 
-  /** Reads records that the log has, or waits for the next one. */
+  /** Reads records that the log has, or waits for the next one. For several partitions, use {@link readTopic}. */
   read(log: string, options: ReadOptions = {}): Promise<Page> {
-    return read(this.#watching(log, "readTopic", options), log, options);
+    return read(this.#warnings.watch(this.#transport, log, "readTopic"), log, options);
   }
 
   /**
@@ -138,13 +135,13 @@ export class Quorate {
    * ends when you leave the loop, or with the error of `signal`. Without a start, it yields only new records.
    */
   tail(log: string, options: TailOptions = {}): AsyncGenerator<TailedRecord, void, void> {
-    return tail(this.#watching(log, "tailTopic", options), log, options);
+    return tail(this.#warnings.watch(this.#transport, log, "tailTopic"), log, options);
   }
 
   /** Returns a handle for the rows of a table, or of one of its partitions. `putLog(name, { table: {} })` creates a table. */
   table(name: string, options: InPartition = {}): Table {
     checkFields("the options of table", options, ["partition"]);
-    return new Table(this.#watching(name, "scanTopic or tailTopic", options), this.#atomic, name, options.partition);
+    return new Table(this.#warnings.watch(this.#transport, name, "scanTopic or tailTopic"), this.#atomic, name, options.partition);
   }
 
   /** Returns a handle for the records that are appended to a log or a topic at a later time. */
@@ -153,8 +150,9 @@ export class Quorate {
   }
 
   /** Opens a worker on a cursor, which is created if it is missing. Each record is delivered until it is acknowledged. */
-  consume(log: string, cursor: string, options: WorkerOptions = {}): Promise<Worker> {
-    return Worker.open(this.#watching(log, "consumeTopic", options), this.#atomic, log, cursor, options);
+  async consume(log: string, cursor: string, options: WorkerOptions = {}): Promise<Worker> {
+    checkOptions(options);
+    return Worker.open(this.#warnings.watchWorker(this.#transport, log, options.partition), this.#atomic, log, cursor, options);
   }
 
   /** Claims records of a cursor. Unlike {@link consume}, this leaves renewing and acknowledging to the caller. */
@@ -183,10 +181,9 @@ export class Quorate {
     return new LockRequest(this.#transport, name, rest).acquireWithin(waitMs);
   }
 
-  /** Returns the cursors of a log, by name. */
-  async cursors(log: string, options: InPartition = {}): Promise<cursors.Cursor[]> {
-    checkFields("the options of cursors", options, ["partition"]);
-    return cursors.describeCursors(this.#watching(log, "listCursors({ topic })", options), partitionLog(log, options.partition));
+  /** Returns the cursors of a log, by name. For several partitions, use {@link listCursors}. */
+  cursors(log: string, options: InPartition = {}): Promise<cursors.Cursor[]> {
+    return cursors.describeCursors(this.#transport, log, options);
   }
 
   /** Yields the cursors of many logs, sorted by log and then by name. */
@@ -194,30 +191,29 @@ export class Quorate {
     return cursors.listCursors(this.#transport, query);
   }
 
-  /** Describes a cursor. */
-  async cursor(log: string, cursor: string, options: InPartition = {}): Promise<cursors.Cursor> {
-    checkFields("the options of a call on a cursor", options, ["partition"]);
-    const transport = this.#watching(log, "listCursors({ topic }) or rewindTopic", options);
-    return cursors.describeCursor(transport, partitionLog(log, options.partition), cursor);
+  /** Describes a cursor. In a topic with several partitions, name one. */
+  cursor(log: string, cursor: string, options: InPartition = {}): Promise<cursors.Cursor> {
+    return cursors.describeCursor(this.#transport, log, cursor, options);
   }
 
-  /** Creates a cursor, or changes the one that exists. */
-  putCursor(log: string, cursor: string, settings: cursors.CursorSettings = {}): Promise<cursors.Cursor> {
-    return cursors.putCursor(this.#transport, log, cursor, settings);
+  /** Creates a cursor, or changes the one that exists, in all partitions of a topic. The result describes the first. */
+  putCursor(log: string, cursor: string, settings: cursors.CursorSettings = {}, options: InPartition = {}): Promise<cursors.Cursor> {
+    return cursors.putCursor(this.#transport, log, cursor, settings, options);
   }
 
-  /** Moves a cursor that exists. Its workers lose their claims. */
+  /** Moves a cursor that exists, in all partitions of a topic; an offset needs one partition. Its workers lose their claims. */
   async moveCursor(log: string, cursor: string, to: cursors.Place, options: InPartition = {}): Promise<cursors.Cursor> {
     if (!["string", "number"].includes(typeof to)) {
       throw invalid('a cursor can be moved to "oldest", "end" or an offset');
     }
-    const { mode } = await this.cursor(log, cursor, options);
-    return this.putCursor(partitionLog(log, options.partition), cursor, { mode, to });
+    checkFields("the options of moveCursor", options, ["partition"]);
+    const { mode } = await this.cursor(log, cursor, { partition: options.partition ?? 0 });
+    return this.putCursor(log, cursor, { mode, to }, options);
   }
 
-  /** Deletes a cursor. Its workers end with `CURSOR_NOT_FOUND`. */
-  deleteCursor(log: string, cursor: string): Promise<void> {
-    return cursors.deleteCursor(this.#transport, log, cursor);
+  /** Deletes a cursor, in all partitions of a topic. Its workers end with `CURSOR_NOT_FOUND`. */
+  deleteCursor(log: string, cursor: string, options: InPartition = {}): Promise<void> {
+    return cursors.deleteCursor(this.#transport, log, cursor, options);
   }
 
   /** Creates a topic, or changes the settings of the one that exists. That must have the same number of partitions. */
@@ -272,10 +268,10 @@ export class Quorate {
   }
 
   /** Returns a producer that sends each record to the partition of its key, as Kafka's Java client does. */
-  async topicProducer(topic: string, options: Durability = {}): Promise<TopicProducer> {
-    checkFields("the options of topicProducer", options, DURABILITY);
+  async topicProducer(topic: string, options: TopicProducerOptions = {}): Promise<TopicProducer> {
+    checkFields("the options of topicProducer", options, ["writerEpoch", ...DURABILITY]);
     const partitionCount = await topics.countPartitions(this.#transport, topic);
-    return new TopicProducer(this.#transport, topic, partitionCount, (log) => appendPath(log, options, this.#durability));
+    return new TopicProducer(this.#transport, topic, partitionCount, options, this.#durability);
   }
 
   /**
@@ -291,13 +287,13 @@ export class Quorate {
     return logs.putLog(this.#transport, log, settings);
   }
 
-  /** Changes only the given retention limits of a log. `null` removes one. */
-  updateRetention(log: string, limits: logs.Retention): Promise<logs.Log> {
-    return logs.updateRetention(this.#transport, log, limits);
+  /** Changes only the given retention limits of a log, or of all partitions of a topic. `null` removes one. */
+  updateRetention(log: string, limits: logs.Retention, options: InPartition = {}): Promise<logs.Log> {
+    return logs.updateRetention(this.#transport, log, limits, options);
   }
 
-  /** Describes a log. At a mirror, `{ bookmark, maxStalenessMs: "any" }` waits until the mirror has an append. */
-  log(log: string, options: Freshness = {}): Promise<logs.Log> {
+  /** Describes a log, or a topic's first. At a mirror, `{ bookmark, maxStalenessMs: "any" }` waits until the mirror has an append. */
+  log(log: string, options: Freshness & InPartition = {}): Promise<logs.Log> {
     return logs.describeLog(this.#transport, log, options);
   }
 
@@ -314,23 +310,18 @@ export class Quorate {
     return logs.listAvailableLogs(this.#transport, prefix);
   }
 
-  /** Starts a new writer epoch. From then on, the log refuses appends without it. */
+  /** Starts a new writer epoch. From then on, the log, or each partition of the topic, refuses appends without it. */
   fence(log: string, options: logs.FenceOptions = {}): Promise<logs.Fenced> {
     return logs.fence(this.#transport, log, options);
   }
 
-  /** Deletes the records before an offset. */
-  trim(log: string, beforeOffset: number, options: { incarnation?: string } = {}): Promise<{ startOffset: number }> {
+  /** Deletes the records before an offset. In a topic with several partitions, name one. */
+  trim(log: string, beforeOffset: number, options: logs.TrimOptions = {}): Promise<{ startOffset: number }> {
     return logs.trim(this.#transport, log, beforeOffset, options);
   }
 
-  /** Deletes a log with all its records; with an incarnation, only that one and no later one. */
-  deleteLog(log: string, incarnation?: string): Promise<void> {
-    return logs.deleteLog(this.#transport, log, incarnation);
-  }
-
-  /** For a call that covers one log. Its options are checked later, so they may be anything. */
-  #watching(log: string, instead: string, options?: InPartition): Transport {
-    return this.#warnings.watch(this.#transport, log, instead, options?.partition);
+  /** Deletes a log, or all partitions of a topic; with an incarnation, only that one and no later one. */
+  deleteLog(log: string, incarnation?: string, options: InPartition = {}): Promise<void> {
+    return logs.deleteLog(this.#transport, log, incarnation, options);
   }
 }

@@ -1,5 +1,5 @@
 import { checkFields } from "./checks.js";
-import { call, callJson, logPath, query, type Request, segment, type Transport } from "./http.js";
+import { call, callJson, type InPartition, logPath, partitionQuery, query, type Request, segment, type Transport } from "./http.js";
 import type { Content } from "./records.js";
 import { camel } from "./spelling.js";
 
@@ -82,6 +82,11 @@ export function cursorPath(log: string, cursor: string): string {
   return `${logPath(log)}/cursors/${segment("cursor", cursor)}`;
 }
 
+function pathInPartition(log: string, cursor: string, where: InPartition): string {
+  checkFields("the options of a call on a cursor", where, ["partition"]);
+  return cursorPath(log, cursor) + partitionQuery(where);
+}
+
 export async function* listCursors(transport: Transport, wanted: CursorQuery): AsyncGenerator<ListedCursor, void, void> {
   checkFields("the options of listCursors", wanted, ["logPrefix", "topic", "cursorPrefix", "cursor"]);
   const filter = { log_prefix: wanted.logPrefix, topic: wanted.topic, cursor_prefix: wanted.cursorPrefix, cursor: wanted.cursor };
@@ -93,13 +98,20 @@ export async function* listCursors(transport: Transport, wanted: CursorQuery): A
   } while (page.next_page !== null);
 }
 
-export async function describeCursors(transport: Transport, log: string): Promise<Cursor[]> {
-  const request: Request = { method: "GET", path: `${logPath(log)}/cursors`, repeatable: true };
+export async function describeCursors(transport: Transport, log: string, where: InPartition): Promise<Cursor[]> {
+  checkFields("the options of cursors", where, ["partition"]);
+  const request: Request = { method: "GET", path: `${logPath(log)}/cursors${partitionQuery(where)}`, repeatable: true };
   return (await callJson<{ cursors: unknown[] }>(transport, request)).cursors.map(toCursor);
 }
 
-export async function describeCursor(transport: Transport, log: string, cursor: string, signal?: AbortSignal): Promise<Cursor> {
-  return toCursor(await callJson(transport, { method: "GET", path: cursorPath(log, cursor), repeatable: true, signal }));
+export async function describeCursor(
+  transport: Transport,
+  log: string,
+  cursor: string,
+  where: InPartition,
+  signal?: AbortSignal,
+): Promise<Cursor> {
+  return toCursor(await callJson(transport, { method: "GET", path: pathInPartition(log, cursor, where), repeatable: true, signal }));
 }
 
 export async function putCursor(
@@ -107,6 +119,7 @@ export async function putCursor(
   log: string,
   cursor: string,
   settings: CursorSettings,
+  where: InPartition,
 ): Promise<Cursor> {
   checkFields("the settings of a cursor", settings, ["mode", "to", "hold"]);
   const { mode, to, hold } = settings;
@@ -114,11 +127,11 @@ export async function putCursor(
     checkFields("the hold", hold, ["maxBytes", "maxAgeMs"]);
   }
   const body = { mode, to, hold: hold && { max_bytes: hold.maxBytes, max_age_ms: hold.maxAgeMs } };
-  return toCursor(await callJson(transport, { method: "PUT", path: cursorPath(log, cursor), repeatable: true }, body));
+  return toCursor(await callJson(transport, { method: "PUT", path: pathInPartition(log, cursor, where), repeatable: true }, body));
 }
 
-export async function deleteCursor(transport: Transport, log: string, cursor: string): Promise<void> {
-  await call(transport, { method: "DELETE", path: cursorPath(log, cursor), repeatable: false }, () => Promise.resolve());
+export async function deleteCursor(transport: Transport, log: string, cursor: string, where: InPartition): Promise<void> {
+  await call(transport, { method: "DELETE", path: pathInPartition(log, cursor, where), repeatable: false }, () => Promise.resolve());
 }
 
 export function toCursor(json: unknown): Cursor {

@@ -2,7 +2,7 @@ import { serverEvents } from "./events.js";
 import { logPath, type Transport } from "./http.js";
 import { readParameters } from "./read.js";
 import type { Content, WireRecord } from "./records.js";
-import { decodeRow, encodeKey, type GetOptions, keyQuery, readHeaders, type Row } from "./rows.js";
+import { decodeRow, encodeKey, type GetOptions, keyQuery, readHeaders, type Row, type Target } from "./rows.js";
 
 /** What happens in a table. */
 export type Change =
@@ -32,12 +32,12 @@ export interface Step {
 /** Follows a table. It remembers the offset of each key, so that a later scan yields only the differences. */
 export async function* steps(
   transport: Transport,
-  table: string,
+  { table, partition }: Target,
   options: FollowOptions,
   stateIntervalMs?: number,
 ): AsyncGenerator<Step, void, void> {
   const interval = stateIntervalMs === undefined ? undefined : `${stateIntervalMs}ms`;
-  const parameters = keyQuery({ prefix: options.prefix }, { ...readParameters(options), state_interval: interval });
+  const parameters = keyQuery({ prefix: options.prefix }, { ...readParameters(options), partition, state_interval: interval });
   const stream = { path: `${logPath(table)}/changes${parameters}`, headers: readHeaders(options), signal: options.signal };
   const known = new Map<string, { key: Content; offset: number }>();
   /** During a scan: the keys that it has not sent yet. */
@@ -82,8 +82,8 @@ function place(id: string | undefined): Step {
   return incarnation === undefined ? {} : { reached: { incarnation, nextOffset: Number(nextOffset) } };
 }
 
-export async function* follow(transport: Transport, table: string, options: FollowOptions): AsyncGenerator<Change, void, void> {
-  for await (const { change } of steps(transport, table, options)) {
+export async function* follow(transport: Transport, target: Target, options: FollowOptions): AsyncGenerator<Change, void, void> {
+  for await (const { change } of steps(transport, target, options)) {
     if (change !== undefined) {
       yield change;
     }

@@ -225,15 +225,29 @@ export function logPath(log: string): string {
   return `/v1/logs/${segment("log", log)}`;
 }
 
-/** The log of a topic's partition. Without a partition, it is the log of that name. */
-export function partitionLog(topic: string, partition: number | undefined): string {
-  if (partition === undefined || partition === 0) {
-    return topic;
-  }
-  if (!Number.isSafeInteger(partition) || partition < 0) {
+/** Which partition of a topic a call uses. */
+export interface InPartition {
+  /** Use only this partition. Without it, a call on a topic with several covers them all, or fails with `INVALID`. */
+  partition?: number | undefined;
+}
+
+/** The parameter that makes a name mean one partition. With 0, any log's name means only that log. */
+export function partitionParameter({ partition }: InPartition): InPartition {
+  if (partition !== undefined && (!Number.isSafeInteger(partition) || partition < 0)) {
     throw invalid(`partition must be a whole number from 0 on, not the ${typeof partition} ${partition}`);
   }
-  return `${topic}/${partition}`;
+  return { partition };
+}
+
+/** A query with no other parameter than the partition. */
+export function partitionQuery(where: InPartition): string {
+  return query({ ...partitionParameter(where) });
+}
+
+/** The log of a topic's partition, for the routes that take no parameter for it. */
+export function partitionLog(topic: string, partition: number | undefined): string {
+  partitionParameter({ partition });
+  return partition === undefined || partition === 0 ? topic : `${topic}/${partition}`;
 }
 
 /** A name as a part of a path. */

@@ -32,15 +32,16 @@ export type {
   Missed,
 } from "./claims.js";
 export { Quorate } from "./client.js";
-export type { InPartition, Options, ProducerOptions } from "./client.js";
+export type { Options, ProducerOptions } from "./client.js";
 export type { Cursor, CursorJobs, CursorMode, CursorQuery, CursorSettings, Hold, ListedCursor, Place } from "./cursors.js";
 export type { Delivery, Failed, Retry } from "./delivery.js";
 export { QuorateError } from "./errors.js";
 export type { Effect, Problem } from "./errors.js";
 export type { Change, FollowOptions } from "./follow.js";
+export type { InPartition } from "./http.js";
 export type { Lock } from "./lock.js";
 export type { LockOptions, TryLockOptions } from "./lock-request.js";
-export type { AvailableLogs, Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits } from "./logs.js";
+export type { AvailableLogs, Fenced, FenceOptions, Log, LogSettings, Retention, TableInfo, TableLimits, TrimOptions } from "./logs.js";
 export { partitionFor } from "./partitioner.js";
 export type { Freshness, LogState, Page, ReadOptions, Start } from "./read.js";
 export { withKey } from "./records.js";
@@ -51,7 +52,7 @@ export type { ScanOptions } from "./scan.js";
 export type { Schedule, Scheduled, ScheduleOptions } from "./schedule.js";
 export type { Table, WriteOptions } from "./table.js";
 export type { Span, State, TailedRecord, TailOptions } from "./tail.js";
-export type { Sent, TopicProducer } from "./topic-producer.js";
+export type { Sent, TopicProducer, TopicProducerOptions } from "./topic-producer.js";
 export type {
   TailedTopicRecord,
   TopicReadOptions,

@@ -1,5 +1,5 @@
 import { checkFields } from "./checks.js";
-import { call, callJson, defined, logPath, query, type Request, type Transport } from "./http.js";
+import { call, callJson, defined, type InPartition, logPath, partitionQuery, query, type Request, type Transport } from "./http.js";
 import { type Freshness, readParameters } from "./read.js";
 import { type BothSpellings, bothSpellings, type Camel, camel, camelName, snakeName } from "./spelling.js";
 
@@ -99,17 +99,23 @@ export interface FenceOptions {
   incarnation?: string;
 }
 
+/** Settings of a trim. */
+export interface TrimOptions extends InPartition {
+  /** Trim only this log, and not a later one of the same name. */
+  incarnation?: string;
+}
+
 /** The result of a fence. */
 export interface Fenced {
   /** Appends with a lower epoch, or without one, are refused. */
   writerEpoch: number;
-  /** All records of earlier writers are before this offset. */
+  /** All records of earlier writers are before this offset. In a topic, it is that of partition 0. */
   nextOffset: number;
   incarnation: string;
 }
 
-export async function describeLog(transport: Transport, log: string, options: Freshness): Promise<Log> {
-  checkFields("the options of log", options, ["maxStalenessMs", "bookmark"]);
+export async function describeLog(transport: Transport, log: string, options: Freshness & InPartition): Promise<Log> {
+  checkFields("the options of log", options, ["maxStalenessMs", "bookmark", "partition"]);
   const path = logPath(log) + query(readParameters(options));
   return toLog(await callJson(transport, { method: "GET", path, repeatable: true }));
 }
@@ -151,14 +157,17 @@ export async function putLog(transport: Transport, log: string, settings: LogSet
   return toLog(await callJson(transport, { method: "PUT", path: logPath(log), repeatable: true, signal }, body));
 }
 
-export async function updateRetention(transport: Transport, log: string, limits: Retention): Promise<Log> {
+export async function updateRetention(transport: Transport, log: string, limits: Retention, where: InPartition): Promise<Log> {
+  checkFields("the options of updateRetention", where, ["partition"]);
   const body = { retention: toSnake("the retention", limits, LIMITS) };
-  return toLog(await callJson(transport, { method: "PATCH", path: logPath(log), repeatable: true }, body));
+  return toLog(await callJson(transport, { method: "PATCH", path: logPath(log) + partitionQuery(where), repeatable: true }, body));
 }
 
-export async function deleteLog(transport: Transport, log: string, incarnation: string | undefined): Promise<void> {
+export async function deleteLog(transport: Transport, log: string, incarnation: string | undefined, where: InPartition): Promise<void> {
+  checkFields("the options of deleteLog", where, ["partition"]);
+  const path = logPath(log) + partitionQuery(where);
   const headers = defined({ "Quorate-Incarnation": incarnation });
-  await call(transport, { method: "DELETE", path: logPath(log), headers, repeatable: false }, () => Promise.resolve());
+  await call(transport, { method: "DELETE", path, headers, repeatable: false }, () => Promise.resolve());
 }
 
 export async function fence(transport: Transport, log: string, options: FenceOptions, signal?: AbortSignal): Promise<Fenced> {
@@ -171,10 +180,10 @@ export async function trim(
   transport: Transport,
   log: string,
   beforeOffset: number,
-  options: { incarnation?: string },
+  options: TrimOptions,
 ): Promise<{ startOffset: number }> {
-  checkFields("the options of trim", options, ["incarnation"]);
-  const request = post(`${logPath(log)}/trim`, options.incarnation);
+  checkFields("the options of trim", options, ["incarnation", "partition"]);
+  const request = post(`${logPath(log)}/trim${partitionQuery(options)}`, options.incarnation);
   return camel(await callJson(transport, request, { before_offset: beforeOffset })) as Camel<{ start_offset: number }>;
 }
 

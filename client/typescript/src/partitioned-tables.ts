@@ -1,48 +1,25 @@
 import { randomId } from "./append.js";
 import { isKind } from "./errors.js";
-import type { Transport } from "./http.js";
-import type { Content } from "./records.js";
-import { type FoundMany, type GetOptions, lookUp } from "./rows.js";
 
 /** A part of an atomic append. With `topic`, it means all partitions of a table. */
 interface Addressed {
   log: string;
-  topic: true | undefined;
+  topic: boolean | undefined;
 }
 
 /**
- * Learns which tables have several partitions, and lets the gateway search those. A call on another table goes straight
+ * Learns which tables have several partitions, and lets the gateway search those. A write to another table goes straight
  * to its log.
  */
 export class PartitionedTables {
   readonly #known = new Set<string>();
-
-  async lookUp(transport: Transport, table: string, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
-    if (!this.#known.has(table)) {
-      const onAnswer = (headers: Headers): void => {
-        if (headers.has("Quorate-Partitions")) {
-          this.#known.add(table);
-        }
-      };
-      const found = await lookUp({ ...transport, onAnswer }, { table, partition: 0 }, keys, options).catch((error: unknown) => {
-        // The bookmark or the incarnation may be that of another partition.
-        if (!isKind(error, "LOG_RECREATED")) {
-          throw error;
-        }
-      });
-      if (found !== undefined && !this.#known.has(table)) {
-        return found;
-      }
-    }
-    return lookUp(transport, { table, partition: undefined }, keys, options);
-  }
 
   /**
    * `send` gets the parts, and an idempotency key to use if the caller has none. The gateway finds partitions only for
    * a write with such a key, because a producer's sequence belongs to one log.
    */
   async write<Part extends Addressed, T>(parts: Part[], send: (parts: Part[], idempotencyKey?: string) => Promise<T>): Promise<T> {
-    const tables = parts.filter(({ topic }) => topic).map(({ log }) => log);
+    const tables = parts.filter(({ topic }) => topic === true).map(({ log }) => log);
     if (tables.some((table) => this.#known.has(table))) {
       return send(parts, randomId());
     }

@@ -1,11 +1,11 @@
 import { bookmarkAt } from "./append.js";
 import { checkFields } from "./checks.js";
 import { invalid } from "./errors.js";
-import { call, defined, logPath, partitionLog, query, type Request, type Transport } from "./http.js";
+import { call, defined, type InPartition, logPath, partitionParameter, query, type Request, type Transport } from "./http.js";
 import { decode, type LogRecord, type WireRecord } from "./records.js";
 
 /** Where a read or a tail starts. At most one of `from`, `last` and `since` can be set. */
-export interface Start {
+export interface Start extends InPartition {
   /** Start at this offset. */
   from?: number;
   /** Start with this many of the last records. */
@@ -14,8 +14,6 @@ export interface Start {
   since?: Date | number | string;
   /** What to do if the next records were trimmed: fail with `TRIMMED` (the default), or continue after them. */
   onTrimmed?: "fail" | "skip";
-  /** Use this partition of the topic. */
-  partition?: number;
   /** In a table, include the old records that compaction has kept. Their offsets have gaps. */
   compacted?: boolean;
 }
@@ -67,6 +65,7 @@ export interface LogState {
 export function readParameters(options: Start & Freshness): Record<string, string> {
   const { from, last, since, onTrimmed, compacted, maxStalenessMs, bookmark } = options;
   return defined({
+    ...partitionParameter(options),
     from,
     last,
     since: timeParameter("since", since),
@@ -94,7 +93,7 @@ export async function read(transport: Transport, log: string, options: ReadOptio
   const wait = options.waitMs === undefined ? undefined : `${options.waitMs}ms`;
   const request: Request = {
     method: "GET",
-    path: `${logPath(partitionLog(log, options.partition))}/records${query({ ...readParameters(options), limit: options.limit, wait })}`,
+    path: `${logPath(log)}/records${query({ ...readParameters(options), limit: options.limit, wait })}`,
     headers: defined({ "Quorate-Position": options.position, "Quorate-Incarnation": options.incarnation }),
     repeatable: true,
     waitMs: options.waitMs ?? 0,

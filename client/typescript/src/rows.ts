@@ -85,7 +85,7 @@ export function readRequest(method: "GET" | "POST", path: string, options: GetOp
   return { method, path, headers: readHeaders(options), repeatable: true, readOnly: true, signal: options.signal };
 }
 
-/** The table that a call is about. Without a partition, the gateway searches all. */
+/** The table that a call is about. Without a partition, the gateway searches all, or refuses a scan of several. */
 export interface Target {
   table: string;
   partition: number | undefined;

@@ -1,6 +1,6 @@
 import { failure, type Problem, QuorateError } from "./errors.js";
 import { events } from "./events.js";
-import { call, classify, type Connection, type Request, type Transport } from "./http.js";
+import { call, classify, type Connection, type InPartition, type Request, type Transport } from "./http.js";
 import { readParameters } from "./read.js";
 import type { Content, WireRecord } from "./records.js";
 import { decodeRow, type GetOptions, keyQuery, readRequest, type Row } from "./rows.js";
@@ -31,12 +31,12 @@ interface Stream {
 const SILENCE_MS = 30_000;
 
 /** Asks for all rows of the log or topic at `path` in one stream. */
-export async function* scan(transport: Transport, path: string, options: ScanOptions): AsyncGenerator<Row, void, void> {
+export async function* scan(transport: Transport, path: string, options: ScanOptions & InPartition): AsyncGenerator<Row, void, void> {
   const request = scanRequest(path, options);
   yield* streamed(request, await call(transport, request, open));
 }
 
-function scanRequest(path: string, options: ScanOptions): Request {
+function scanRequest(path: string, options: ScanOptions & InPartition): Request {
   const flag = (value: boolean | undefined): string | undefined => (value === undefined || !value ? undefined : String(value));
   const keys = { prefix: options.prefix, from_key: options.fromKey, to_key: options.toKey };
   const limit = options.limit === Infinity ? undefined : options.limit;

@@ -4,7 +4,7 @@ import { Cache, type CacheOptions } from "./cache.js";
 import { checkFields } from "./checks.js";
 import { invalid } from "./errors.js";
 import { type Change, follow, type FollowOptions } from "./follow.js";
-import { logPath, partitionLog, type Transport } from "./http.js";
+import { logPath, partitionParameter, type Transport } from "./http.js";
 import type { Content, NewHeaders, Ttl, Value } from "./records.js";
 import {
   checkKey,
@@ -22,7 +22,7 @@ import {
 import { RANGE, scan, type ScanOptions } from "./scan.js";
 
 /** Settings of a put or a delete. If a condition on the key does not hold, it fails with `KEY_MISMATCH`. */
-export interface WriteOptions extends AppendOptions {
+export interface WriteOptions extends Omit<AppendOptions, "partition"> {
   /**
    * The key's row has this offset; with `null`, the key has no row. Add `incarnation` if the table may have been
    * deleted and created again.
@@ -47,35 +47,32 @@ export interface WriteOptions extends AppendOptions {
  * await users.put("ada", { visits: 1 }, { ifOffset: row?.offset ?? null });
  * ```
  *
- * In a topic with several partitions, gets and writes find each key's partition. Scans, followers and caches cover
- * partition 0, or the one that the handle names.
+ * In a topic with several partitions, gets and writes find each key's partition. Scans, followers and caches fail
+ * with `INVALID`, unless the handle names a partition.
  */
 export class Table {
   readonly #transport: Transport;
   readonly #atomic: AtomicAppends;
   readonly #target: Target;
-  /** The log that scans, followers and caches use. */
-  readonly #log: string;
 
   /** Use {@link Quorate.table}. */
   constructor(transport: Transport, atomic: AtomicAppends, readonly name: string, partition?: number) {
     this.#transport = transport;
     this.#atomic = atomic;
-    this.#target = { table: name, partition };
-    this.#log = partitionLog(name, partition);
+    this.#target = { table: name, partition: partitionParameter({ partition }).partition };
   }
 
   /** Returns the row of a key, if it has one. */
   async get(key: Content, options: GetOptions = {}): Promise<Found> {
     checkFields("the options of get", options, GET_OPTIONS);
-    const { rows, ...state } = await this.#lookUp([key], options);
+    const { rows, ...state } = await lookUp(this.#transport, this.#target, [key], options);
     return { row: rows[0], ...state };
   }
 
   /** Returns the rows of up to 1000 keys, from one state of each partition. */
   async getMany(keys: readonly Content[], options: GetOptions = {}): Promise<FoundMany> {
     checkFields("the options of getMany", options, GET_OPTIONS);
-    return this.#lookUp(keys, options);
+    return lookUp(this.#transport, this.#target, keys, options);
   }
 
   /**
@@ -107,7 +104,7 @@ export class Table {
    */
   scan(options: ScanOptions = {}): AsyncGenerator<Row, void, void> {
     checkFields("the options of scan", options, [...GET_OPTIONS, ...RANGE]);
-    return scan(this.#transport, logPath(this.#log), options);
+    return scan(this.#transport, logPath(this.name), { ...options, partition: this.#target.partition });
   }
 
   /**
@@ -116,19 +113,12 @@ export class Table {
    */
   follow(options: FollowOptions = {}): AsyncGenerator<Change, void, void> {
     checkFields("the options of follow", options, [...GET_OPTIONS, "prefix"]);
-    return follow(this.#transport, this.#log, options);
+    return follow(this.#transport, this.#target, options);
   }
 
   /** Loads the rows into memory, and keeps them current. */
   cached(options: CacheOptions = {}): Promise<Cache> {
-    return Cache.open(this.#transport, this.#log, options);
-  }
-
-  #lookUp(keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
-    if (this.#target.partition === undefined) {
-      return this.#atomic.tables.lookUp(this.#transport, this.name, keys, options);
-    }
-    return lookUp(this.#transport, this.#target, keys, options);
+    return Cache.open(this.#transport, this.#target, options);
   }
 
   async #write(

@@ -1,6 +1,6 @@
 import { checkFields } from "./checks.js";
 import { serverEvents } from "./events.js";
-import { logPath, partitionLog, query, type Transport } from "./http.js";
+import { logPath, query, type Transport } from "./http.js";
 import { readParameters, START, type Start } from "./read.js";
 import { decode, type LogRecord, type WireRecord } from "./records.js";
 import { type BothSpellings, bothSpellings, camel } from "./spelling.js";
@@ -50,7 +50,7 @@ export interface TailOptions extends Start {
 /** Returns the records of a log. Once the first connection has worked, it reconnects without a time limit. */
 export function tail(transport: Transport, log: string, options: TailOptions): AsyncGenerator<TailedRecord, void, void> {
   checkFields("the options of tail", options, [...START, "after", "maxStalenessMs", "bookmark", "onState", "onGap", "signal"]);
-  const path = `${logPath(partitionLog(log, options.partition))}/tail${query(readParameters(options))}`;
+  const path = `${logPath(log)}/tail${query(readParameters(options))}`;
   return follow(transport, path, options);
 }
 

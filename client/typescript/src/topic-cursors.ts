@@ -15,7 +15,7 @@ const CREATION_LEASE_MS = 1000;
 
 async function hasCursor(transport: Transport, log: string, cursor: string, signal?: AbortSignal): Promise<boolean> {
   try {
-    if ((await describeCursor(transport, log, cursor, signal)).mode === "shared") {
+    if ((await describeCursor(transport, log, cursor, { partition: 0 }, signal)).mode === "shared") {
       throw invalid(`cursor "${cursor}" of log "${log}" is shared, so it keeps no order; use another name`);
     }
     return true;
@@ -74,7 +74,7 @@ export async function checkDeadLetterLog(transport: Transport, topic: string, pa
   }
   // The cluster checks this like a real append, up to the expected offset, which no log reaches.
   const headers = { "Idempotency-Key": randomId(), ...conditionHeaders({ expectedOffset: Number.MAX_SAFE_INTEGER }) };
-  await sendRecords(transport, appendPath(log, {}, {}), headers, encodeAll({ key: "", value: "" })).catch((error: unknown) => {
+  await sendRecords(transport, appendPath(log, { partition: 0 }, {}), headers, encodeAll({ key: "", value: "" })).catch((error: unknown) => {
     if (!(error instanceof QuorateError)) {
       throw error;
     }

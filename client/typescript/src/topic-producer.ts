@@ -1,4 +1,4 @@
-import { type Appended, conditionHeaders } from "./append.js";
+import { type Appended, appendPath, conditionHeaders, type Conditions, type Durability } from "./append.js";
 import { invalid } from "./errors.js";
 import { sleep, type Transport } from "./http.js";
 import { partitionFor } from "./partitioner.js";
@@ -12,6 +12,9 @@ const UNKEYED_RUN = 64;
 /** How long records wait for a newer number of partitions. The group that stores it may be down. */
 const REFRESH_WAIT_MS = 200;
 
+/** Settings of a topic's producer. A fence gives all partitions the same writer epoch. */
+export type TopicProducerOptions = Durability & Pick<Conditions, "writerEpoch">;
+
 /** Where a record is. The offsets are those in its partition. */
 export interface Sent extends Appended {
   partition: number;
@@ -24,7 +27,8 @@ export interface Sent extends Appended {
 export class TopicProducer {
   readonly #transport: Transport;
   readonly #topic: string;
-  readonly #appendPath: (log: string) => string;
+  readonly #options: TopicProducerOptions;
+  readonly #defaults: Durability;
   readonly #writers = new Map<number, Promise<Writer>>();
   #partitions: number;
   #checkedAt = performance.now();
@@ -34,11 +38,12 @@ export class TopicProducer {
   #unkeyed = Math.floor(Math.random() * 2 ** 32);
 
   /** @internal */
-  constructor(transport: Transport, topic: string, partitions: number, appendPath: (log: string) => string) {
+  constructor(transport: Transport, topic: string, partitions: number, options: TopicProducerOptions, defaults: Durability) {
     this.#transport = transport;
     this.#topic = topic;
     this.#partitions = partitions;
-    this.#appendPath = appendPath;
+    this.#options = { ...options };
+    this.#defaults = defaults;
   }
 
   /**
@@ -82,7 +87,8 @@ export class TopicProducer {
   async #open(partition: number): Promise<Writer> {
     try {
       const { log, incarnation } = await route(this.#transport, this.#topic, partition);
-      return new Writer(this.#transport, this.#appendPath(log), conditionHeaders({ incarnation }));
+      const path = appendPath(log, { ...this.#options, partition: 0 }, this.#defaults);
+      return new Writer(this.#transport, path, conditionHeaders({ ...this.#options, incarnation }));
     } catch (error) {
       this.#writers.delete(partition);
       throw error;

@@ -4,19 +4,11 @@ import type { Transport } from "./http.js";
 export class Warnings {
   readonly #given = new Set<string>();
 
-  /**
-   * Returns a transport for the calls about one log. `instead` is the call that covers the whole topic. A call that
-   * names its `partition` means only that one.
-   */
-  watch(transport: Transport, log: string, instead: string, partition?: number): Transport {
+  /** Returns a transport for the calls about one log. `instead` is the call that includes the compacted records. */
+  watch(transport: Transport, log: string, instead: string): Transport {
     const name = JSON.stringify(log);
     const onAnswer = (headers: Headers): void => {
-      const partitions = headers.get("Quorate-Partitions");
       const unanswered = headers.get("Quorate-Unanswered-Partitions");
-      if (partitions !== null && partition === undefined) {
-        const what = `${name} is a topic with ${partitions} partitions, and this call covers only partition 0`;
-        this.#warn(`partitions ${log}`, `${what}; use ${instead}, or name the partition`);
-      }
       if (headers.has("Quorate-Skips-Compacted")) {
         const what = `this call leaves out the records of the topic ${name} that compaction has kept`;
         this.#warn(`compacted ${log}`, `${what}; use ${instead}`);
@@ -25,6 +17,20 @@ export class Warnings {
         const what = `${unanswered} of the partitions of ${name} could not be searched, and may have other rows of a key`;
         this.#warn(`unanswered ${log}`, `${what}; topic(${name}) shows their state`);
       }
+    };
+    return { ...transport, onAnswer };
+  }
+
+  /** Like {@link watch}, for a plain worker. Unless it names its `partition`, it may be meant for the whole topic. */
+  watchWorker(transport: Transport, log: string, partition: number | undefined): Transport {
+    const watched = this.watch(transport, log, "consumeTopic");
+    const onAnswer = (headers: Headers): void => {
+      const partitions = headers.get("Quorate-Partitions");
+      if (partitions !== null && partition === undefined) {
+        const what = `${JSON.stringify(log)} is a topic with ${partitions} partitions, and this worker covers only partition 0`;
+        this.#warn(`partitions ${log}`, `${what}; use consumeTopic, or name the partition`);
+      }
+      watched.onAnswer?.(headers);
     };
     return { ...transport, onAnswer };
   }

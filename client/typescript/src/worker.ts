@@ -19,7 +19,7 @@ import { Outages } from "./outages.js";
 import { type Page, read, type ReadOptions } from "./read.js";
 import type { Content } from "./records.js";
 import type { Turn, Turns } from "./turns.js";
-import { checkOptions, type WorkerOptions } from "./worker-options.js";
+import type { WorkerOptions } from "./worker-options.js";
 
 /** The longest that one request waits for records. */
 const WAIT_MS = 5_000;
@@ -130,7 +130,6 @@ export class Worker implements AsyncIterable<Delivery> {
     cursor: string,
     options: WorkerOptions,
   ): Promise<Worker> {
-    checkOptions(options);
     const { shared, start = "oldest", signal } = options;
     const worker = new Worker(transport, atomic, partitionLog(log, options.partition), cursor, options);
     const create = { mode: shared === true ? "shared" : "ordered", start } as const;
@@ -453,7 +452,7 @@ export class Worker implements AsyncIterable<Delivery> {
     try {
       const { incarnation } = lease.id;
       const how = { ...options, incarnation, onTrimmed: "skip", maxStalenessMs: 0, signal: either.signal } as const;
-      return await read(this.#transport, this.#log, { ...how, compacted: this.#share?.compacted ?? false });
+      return await read(this.#transport, this.#log, { ...how, partition: 0, compacted: this.#share?.compacted ?? false });
     } catch (error) {
       if (!either.signal.aborted) {
         throw error;

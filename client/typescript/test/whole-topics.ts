@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { it, type TestContext } from "node:test";
 
-import { type Missed, partitionFor, Quorate, type TopicRecord } from "../src/index.js";
+import { type InPartition, type Missed, partitionFor, Quorate, type TopicRecord } from "../src/index.js";
 import { collect, rejects } from "./expect.js";
 import { intercepting, unreliable } from "./network.js";
 import type { RealGateway } from "./real.js";
@@ -94,28 +94,73 @@ export function wholeTopics(real: RealGateway): void {
     assert.equal(requests, 3);
   });
 
-  it("warns once that a call covers only partition 0, unless it names the partition", limit, async (test) => {
+  it("covers all partitions or is refused, in every call that takes a name", limit, async (test) => {
     const warned = warnings(test);
-    const topic = await create("warned");
+    const topic = await create("named");
     await quorate.putCursor(topic, "c");
-    const calls: [string, (client: Quorate, where: { partition?: number }) => Promise<unknown>][] = [
-      ["readTopic", (client, where) => client.read(topic, where)],
-      ["tailTopic", (client, where) => collect(client.tail(topic, { from: 0, ...where }), 1)],
-      ["scanTopic", (client, where) => collect(client.table(topic, where).scan())],
-      ["tailTopic", (client, where) => collect(client.table(topic, where).follow(), 1)],
-      ["consumeTopic", async (client, where) => (await client.consume(topic, "c", where)).close()],
-      ["listCursors", (client, where) => client.cursors(topic, where)],
-      ["rewindTopic", (client, where) => client.moveCursor(topic, "c", "oldest", where)],
-    ];
-    for (const [earlier, [instead, call]] of calls.entries()) {
-      const client = new Quorate(real.url);
-      await call(client, { partition: 0 });
-      assert.equal(warned().length, earlier, instead);
-      await call(client, {});
-      await call(client, {});
-      assert.match(warned().slice(earlier).join("\n"), new RegExp(`^.*4 partitions.*${instead}.*$`));
+    const keyed = { key: keyOf(0), value: "second" };
+    const calls: Record<string, (where: InPartition) => Promise<unknown>> = {
+      read: (where) => quorate.read(topic, where),
+      tail: (where) => collect(quorate.tail(topic, { from: 0, ...where }), 1),
+      scan: (where) => collect(quorate.table(topic, where).scan()),
+      follow: (where) => collect(quorate.table(topic, where).follow(), 1),
+      cached: async (where) => { (await quorate.table(topic, where).cached()).close(); },
+      cursors: (where) => quorate.cursors(topic, where),
+      cursor: (where) => quorate.cursor(topic, "c", where),
+      putCursor: (where) => quorate.putCursor(topic, "c", { to: 0 }, where),
+      moveCursor: (where) => quorate.moveCursor(topic, "c", 0, where),
+      append: (where) => quorate.append(topic, keyed, where),
+      producer: (where) => quorate.producer(topic, where).append(keyed),
+      trim: (where) => quorate.trim(topic, 0, where),
+    };
+    for (const [name, call] of Object.entries(calls)) {
+      assert.equal((await rejects(call({}), "INVALID")).problem.reason, "PARTITIONED", name);
+      await call({ partition: 0 });
     }
     assert.deepEqual((await quorate.read(topic, { partition: 2 })).records, (await quorate.read(`${topic}/2`)).records);
+
+    const cursors = () => collect(quorate.listCursors({ topic, cursor: "c" }));
+    await quorate.putCursor(topic, "c", { hold: { maxBytes: 1 << 20 } });
+    await quorate.moveCursor(topic, "c", "end");
+    assert.deepEqual((await cursors()).map(({ behindRecords, hold }) => [behindRecords, hold?.maxBytes]), Array(4).fill([0, 1 << 20]));
+    await quorate.deleteCursor(topic, "c", { partition: 0 });
+    assert.equal((await cursors()).length, 3);
+    await quorate.putCursor(topic, "c", {}, { partition: 0 });
+    await quorate.deleteCursor(topic, "c");
+    assert.deepEqual(await cursors(), []);
+
+    await quorate.putLog(topic, { readLevel: "linearizable", table: { maxBytes: 1 << 20 } });
+    await quorate.updateRetention(topic, { maxRecords: 100 });
+    const { writerEpoch } = await quorate.fence(topic);
+    for (const partition of [0, 1, 2, 3]) {
+      const log = await quorate.log(topic, { partition });
+      const settings = [log.readLevel, log.table?.maxBytes, log.retention?.maxRecords, log.writerEpoch];
+      assert.deepEqual(settings, ["linearizable", 1 << 20, 100, writerEpoch]);
+      const record = { key: keyOf(partition), value: "after the fence" };
+      await rejects((await quorate.topicProducer(topic)).send(record), "FENCED");
+      assert.equal((await (await quorate.topicProducer(topic, { writerEpoch })).send(record)).partition, partition);
+    }
+
+    await quorate.deleteLog(topic);
+    assert.deepEqual([await collect(quorate.logs(topic)), warned()], [[], []]);
+  });
+
+  it("gives a plain worker partition 0, and warns once unless it names the partition", limit, async (test) => {
+    const warned = warnings(test);
+    const topic = "warned";
+    await quorate.putTopic(topic, { partitions: 4 });
+    await rejects(quorate.append(topic, "refused", { expectedOffset: 0 }), "INVALID");
+    await quorate.append(topic, "keyless");
+    const work = async (cursor: string, options: { partition?: number }): Promise<void> => {
+      const worker = await quorate.consume(topic, cursor, options);
+      assert.deepEqual([...((await worker.next()) ?? [])].map(({ value }) => value), ["keyless"]);
+      await worker.close();
+    };
+    await work("a", { partition: 0 });
+    assert.deepEqual(warned(), []);
+    await work("b", {});
+    await work("c", {});
+    assert.match(warned().join("\n"), /^.*4 partitions.*consumeTopic.*$/);
   });
 
   it("reads a topic in pages, and fails if a partition is lost", limit, async () => {

@@ -14,9 +14,7 @@ _PACKAGE = Path(__file__).parent
 _FOR_WHOLE_TOPIC = {
     "read": "read_topic",
     "tail": "tail_topic",
-    "scan": "scan_topic",
     "consume": "consume_topic",
-    "cursors": "list_cursors, topic_lag or rewind_topic",
 }
 
 
@@ -39,7 +37,7 @@ class Notices:
         match kind:
             case "one_partition":
                 return (
-                    f"the topic {self._log!r} has {detail} partitions, and this call covers only partition 0; "
+                    f"the topic {self._log!r} has {detail} partitions, and this worker covers only partition 0; "
                     f"for all of them, use {whole}, and to mean only this one, Client.single_logs"
                 )
             case "skips_compacted":

@@ -99,6 +99,7 @@ impl Logs {
             set: limits.map(|limits| limits.0).unwrap_or_default(),
             default_ttl: None,
             unset: arguments::unset(&unset)?,
+            revive: false,
         };
         self.client().call(py, |client| async move {
             client.change_table_limits(&name, &change, plain(incarnation)).await

@@ -8,7 +8,7 @@ use quorate_client::{
 
 use super::Client;
 use crate::{
-    arguments::{Number, ReadLevel, Seconds, count, invalid, positive},
+    arguments::{Number, ReadLevel, Seconds, count, invalid, plain, positive},
     failure::Failure,
     pending::Pending,
     stream::Stream,
@@ -113,9 +113,14 @@ impl Topics {
         Ok(Pending::spawn(py, async move { topics.delete(&name).await }))
     }
 
-    fn topic_producer(&self, topic: String) -> PyResult<TopicProducer> {
+    fn topic_producer(
+        &self,
+        topic: String,
+        writer_epoch: Option<Number>,
+    ) -> PyResult<TopicProducer> {
         let client = self.0.get();
-        let (producer, opening) = TopicProducer::new(client.sdk()?.clone(), topic);
+        let epoch = plain(writer_epoch);
+        let (producer, opening) = TopicProducer::new(client.sdk()?.clone(), topic, epoch);
         add(&client.work.get()?.topic_producers, &opening);
         Ok(producer)
     }

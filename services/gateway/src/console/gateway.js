@@ -30,6 +30,9 @@ export function logPath(name, rest = '') {
   return `v1/logs/${encodeURIComponent(name)}${rest}`;
 }
 
+/** The parameter that makes a topic's name mean only its first log. For any other log, it changes nothing. */
+export const ONE_LOG = { partition: 0 };
+
 export const topicPath = (name, rest) => logPath(name, rest).replace('logs', 'topics');
 
 /** Returns a successful response, or throws a Problem. */

@@ -2,8 +2,8 @@
 
 import { atLeast } from './catalog.js';
 import { LagHistory, partitionBars } from './charts.js';
-import { age, command, count, empty, fill, h, logLink, plural, shortList, size, table, total, visible } from './elements.js';
-import { logPath, topicPath } from './gateway.js';
+import { age, command, count, empty, fill, h, logLink, plural, shortList, size, table, total, visible, withQuery } from './elements.js';
+import { logPath, ONE_LOG, topicPath } from './gateway.js';
 import { logName } from './names.js';
 import { topicNotices } from './topics.js';
 import { showPolled } from './view.js';
@@ -47,7 +47,7 @@ export async function showJobs(log, content, signal) {
   const scheduled = new Scheduled(log.name, 1, signal);
   const dead = new DeadLetters([log.name], signal);
   const figures = h('div', { class: 'stack' });
-  await showPolled(logPath(log.name, '/cursors'), figures, signal, ({ cursors }) => {
+  await showPolled(withQuery(logPath(log.name, '/cursors'), ONE_LOG), figures, signal, ({ cursors }) => {
     cursors.sort((a, b) => b.behind_records - a.behind_records);
     lags.add(cursors.map(cursor => [cursor.name, cursor.behind_records]));
     scheduled.refresh();

@@ -1,7 +1,7 @@
 // A log's newest records, as they arrive.
 
 import { button, empty, fill, h } from './elements.js';
-import { logPath, Problem, readEvents, sleep } from './gateway.js';
+import { logPath, ONE_LOG, Problem, readEvents, sleep } from './gateway.js';
 import { KEY, OFFSET, RecordList, TIME, trimmedText, VALUE } from './records.js';
 import { report } from './view.js';
 
@@ -63,7 +63,7 @@ export function showLive(log, content, signal) {
       let why = 'the gateway closed the connection';
       try {
         const headers = lastId ? { 'Last-Event-ID': lastId } : {};
-        await readEvents(logPath(log.name, '/tail'), { last: lastId ? null : 10, on_trimmed: 'skip' }, headers, following, receive);
+        await readEvents(logPath(log.name, '/tail'), { ...ONE_LOG, last: lastId ? null : 10, on_trimmed: 'skip' }, headers, following, receive);
       } catch (error) {
         if (!error.retryable && !following.aborted) {
           setState('Stopped');

@@ -1,7 +1,7 @@
 // A log's records, page by page.
 
 import { empty, field, fill, h, localTime, logLink, notice, parseSince, TIME_ADVICE, withQuery } from './elements.js';
-import { getJson, logPath, Problem } from './gateway.js';
+import { getJson, logPath, ONE_LOG, Problem } from './gateway.js';
 import { KEY, OFFSET, PAGE_RECORDS, RecordList, TIME, trimmedText, VALUE } from './records.js';
 import { navigate } from './view.js';
 
@@ -9,7 +9,7 @@ import { navigate } from './view.js';
 async function readRecords(name, from, to, signal) {
   const records = [];
   while (from < to) {
-    const page = await getJson(logPath(name, '/records'), { from, limit: to - from, on_trimmed: 'skip', max_staleness: 0 }, signal);
+    const page = await getJson(logPath(name, '/records'), { ...ONE_LOG, from, limit: to - from, on_trimmed: 'skip', max_staleness: 0 }, signal);
     if (!page.length) break;
     records.push(...page.filter(record => record.offset < to));
     from = page.at(-1).offset + 1;
@@ -27,7 +27,7 @@ async function choosePage(log, query, signal) {
   const after = (from, note) => ({ from, to: Math.min(from + PAGE_RECORDS, end), note });
   const before = (to, note) => ({ from: Math.max(to - PAGE_RECORDS, start), to, note });
   if (query.has('since')) {
-    const [first] = await getJson(logPath(log.name, '/records'), { since: query.get('since'), limit: 1, max_staleness: 0 }, signal);
+    const [first] = await getJson(logPath(log.name, '/records'), { ...ONE_LOG, since: query.get('since'), limit: 1, max_staleness: 0 }, signal);
     if (!first) return before(end, 'No record was appended since that time. These are the newest.');
     return { from: first.offset, to: Math.max(after(first.offset).to, first.offset + 1) };
   }

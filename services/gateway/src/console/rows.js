@@ -1,7 +1,7 @@
 // The rows of a table, or of all partitions of a compacted topic.
 
 import { command, empty, field, fill, h, logLink, notice, topicLink, withQuery } from './elements.js';
-import { getJson, logPath, topicPath } from './gateway.js';
+import { getJson, logPath, ONE_LOG, topicPath } from './gateway.js';
 import { logName, partitionOf } from './names.js';
 import { deadline, headerOf, KEY, OFFSET, PAGE_RECORDS, PARTITION, RecordList, TIME, VALUE } from './records.js';
 import { hasKey, keyBytes } from './values.js';
@@ -44,14 +44,14 @@ function expiryView(row) {
   return row.is_paused ? h('span', { class: 'warning' }, 'paused') : deadline(ms);
 }
 
-/** The rows are at `path`, and this view at `address`. `logs` are by partition, and `unit` is what they form. */
-async function showRows({ path, address, logs, unit }, content, signal, query) {
+/** The rows are at `path` with the parameters `scope`, and this view at `address`. `logs` are by partition, and `unit` is what they form. */
+async function showRows({ path, scope, address, logs, unit }, content, signal, query) {
   const key = query.get('key');
   const prefix = query.get('prefix') ?? '';
   const page = query.get('page');
   // A key sorts first among those that it is a prefix of. Unlike /row, a scan also returns the time and the headers.
   const range = key == null ? { page, limit: PAGE_RECORDS } : { limit: 1 };
-  const answer = await getJson(withPrefix(path, key ?? prefix, { ...range, max_staleness: 0 }), {}, signal);
+  const answer = await getJson(withPrefix(path, key ?? prefix, { ...scope, ...range, max_staleness: 0 }), {}, signal);
   const [first] = logs;
   // A partition may have been added since the topic was described.
   const logOf = ({ partition = 0 }) => logs[partition] ?? { ...first, name: logName(first.name, partition), start_offset: 0 };
@@ -78,7 +78,7 @@ export async function showLogRows(log, content, signal, query) {
     return;
   }
   const unit = partitionOf(log) ? 'partition' : 'table';
-  await showRows({ path: logPath(log.name, '/rows'), address: logLink(log.name, 'rows'), logs: [log], unit }, content, signal, query);
+  await showRows({ path: logPath(log.name, '/rows'), scope: ONE_LOG, address: logLink(log.name, 'rows'), logs: [log], unit }, content, signal, query);
 }
 
 export async function showTopicRows(topic, content, signal, query) {

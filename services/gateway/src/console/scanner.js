@@ -1,7 +1,7 @@
 // Finds records in several partitions, newest first. The cluster has no index of keys or values, so this reads the
 // records, and stops at a limit. It can continue from there.
 
-import { getMeasured, logPath, PARALLEL_REQUESTS } from './gateway.js';
+import { getMeasured, logPath, ONE_LOG, PARALLEL_REQUESTS } from './gateway.js';
 
 /** One run ends at the first of these limits. */
 const RUN = { records: 100_000, characters: 64 << 20, requests: 1000 };
@@ -62,7 +62,7 @@ class BackwardReader {
 
   async #get(parameters, spent, signal) {
     spent.requests++;
-    const all = { ...parameters, compacted: this.#log.table && true, max_staleness: 0 };
+    const all = { ...parameters, ...ONE_LOG, compacted: this.#log.table && true, max_staleness: 0 };
     const answer = await getMeasured(logPath(this.#log.name, '/records'), all, signal, { 'Quorate-Incarnation': this.#log.incarnation });
     spent.characters += answer.characters;
     return answer;

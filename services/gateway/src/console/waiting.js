@@ -1,7 +1,7 @@
 // The jobs that are not in their queue: scheduled records and dead letters.
 
 import { button, count, fill, h, logLink, notice, plural, total } from './elements.js';
-import { getJson, logPath } from './gateway.js';
+import { getJson, logPath, ONE_LOG } from './gateway.js';
 import { deadline, headerOf, KEY, PAGE_RECORDS, PARTITION, RecordList, TIME, VALUE } from './records.js';
 import { Scanner } from './scanner.js';
 import { scannerView } from './search.js';
@@ -137,7 +137,7 @@ export class DeadLetters {
 
   async #viewOf(target, showsCursor, signal) {
     const log = await getJson(logPath(target), {}, signal);
-    const { cursors } = await getJson(logPath(target, '/cursors'), {}, signal);
+    const { cursors } = await getJson(logPath(target, '/cursors'), ONE_LOG, signal);
     const redrivenTo = cursors.find(({ name }) => name === REDRIVE_CURSOR)?.offset ?? 0;
     const redriven = record => record.offset < redrivenTo && [h('span', { class: 'tag plain' }, 'redriven'), ' '];
     const error = { ...ERROR, draw: record => [redriven(record), ERROR.draw(record)] };

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from os import PathLike
 from types import TracebackType
-from typing import Literal, TypeVar
+from typing import Literal
 
 from .. import _log, _native
 from .._notices import Notices
@@ -23,8 +23,6 @@ from ._schedule import Schedule
 from ._session import Session
 from ._topics import TopicCalls
 from ._wait import settle, wait
-
-T = TypeVar("T")
 
 
 class Client(TopicCalls):
@@ -104,7 +102,11 @@ class Client(TopicCalls):
         return Client(self._client.with_route(route))
 
     def single_logs(self) -> Client:
-        """Returns a variant for which a topic's name means only partition 0, and which issues no `TopicWarning`."""
+        """Returns a variant for which a topic's name means only partition 0, and which issues no `TopicWarning`.
+
+        Without it, a call on a topic with several partitions covers them all, or raises `Invalid`. The exceptions are
+        appends without keys, `describe_log`, `consume` and `claim`, which use partition 0.
+        """
         return Client(self._client.single_logs())
 
     def with_ack(self, ack: Ack) -> Client:
@@ -283,9 +285,11 @@ class Client(TopicCalls):
         - `max_deliveries`: on a shared cursor, a record that is delivered for this last time gets a claim of its own
         - `create`: creates the cursor at `start` if there is none; without it, that raises `CursorNotFound`
         """
-        return await self._about_one_log(
-            log, self._cursors.claim(log, cursor, attempt, worker, lease, max_records, max_deliveries, create, start)
+        claimed = await wait(
+            self._cursors.claim(log, cursor, attempt, worker, lease, max_records, max_deliveries, create, start)
         )
+        Notices(self._client, log).warn()
+        return claimed
 
     async def acknowledge(self, acknowledgement: Acknowledgement, *, untried_from: int | None = None) -> int:
         """Acknowledges records of a plain claim, gives them back, or renews the lease. Returns the offset before which
@@ -297,8 +301,8 @@ class Client(TopicCalls):
         return await wait(self._cursors.acknowledge(acknowledgement, untried_from))
 
     async def cursors(self, log: str) -> list[CursorInfo]:
-        """Returns the cursors of a log, sorted by name."""
-        return await self._about_one_log(log, self._cursors.cursors(log))
+        """Returns the cursors of a log, sorted by name. For a topic with several partitions, use `list_cursors`."""
+        return await wait(self._cursors.cursors(log))
 
     async def list_cursors(
         self, log_prefix: str = "", *, topic: str | None = None, cursor_prefix: str = "", cursor: str | None = None
@@ -317,11 +321,6 @@ class Client(TopicCalls):
             if page is None:
                 return
 
-    async def _about_one_log(self, log: str, call: _native.Pending[T]) -> T:
-        result = await wait(call)
-        Notices(self._client, log).warn()
-        return result
-
     async def cursor(self, log: str, name: str) -> CursorInfo:
         """Returns how far a cursor is behind, and who works on its records. Raises `CursorNotFound` if there is none.
 
@@ -332,17 +331,18 @@ class Client(TopicCalls):
         >>> cursor.behind_records, cursor.claims[0].worker
         (2, 'billing-1')
         """
-        return await self._about_one_log(log, self._cursors.cursor(log, name))
+        return await wait(self._cursors.cursor(log, name))
 
     async def move_cursor(self, log: str, name: str, to: Place, *, shared: bool = False) -> CursorInfo:
         """Moves a cursor, or creates it there. Its workers lose their claims.
 
-        `shared` must be what it was when the cursor was created.
+        `shared` must be what it was when the cursor was created. In a topic with several partitions, the cursor moves
+        in all of them, so `to` can't be an offset.
 
         >>> (await client.move_cursor("orders", "billing", "end")).offset
         0
         """
-        return await self._about_one_log(log, self._cursors.move_cursor(log, name, to, shared))
+        return await wait(self._cursors.move_cursor(log, name, to, shared))
 
     async def hold(
         self,
@@ -367,7 +367,7 @@ class Client(TopicCalls):
         return await wait(self._cursors.hold(log, name, max_bytes, max_age, unset, shared))
 
     async def delete_cursor(self, log: str, name: str) -> bool:
-        """Deletes a cursor. Returns whether there was one."""
+        """Deletes a cursor, in all partitions of a topic. Returns whether there was one."""
         return await wait(self._cursors.delete_cursor(log, name))
 
     @property

@@ -63,9 +63,12 @@ class TopicCalls(Calls):
         """Deletes a topic with all its records and cursors. If that is interrupted, call it again."""
         await wait(self._topics.delete(name))
 
-    def topic_producer(self, topic: str) -> TopicProducer:
-        """Returns a producer that appends each record to its key's partition."""
-        return TopicProducer(self._topics.topic_producer(topic))
+    def topic_producer(self, topic: str, *, writer_epoch: int | None = None) -> TopicProducer:
+        """Returns a producer that appends each record to its key's partition.
+
+        `writer_epoch` is for a topic that was fenced: see `fence`.
+        """
+        return TopicProducer(self._topics.topic_producer(topic, writer_epoch))
 
     def read_topic(
         self,

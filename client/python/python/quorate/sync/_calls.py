@@ -82,6 +82,8 @@ class Calls:
         `producer` is an id of your own and the sequence of this batch, so that the log recognises a retry by
         another run of your program. `Client.producer` does that for many batches.
 
+        A topic with several partitions refuses keyed records and `expected_offset`: use `Client.topic_producer`.
+
         With `receipt`, the result names the voters that have the records on disk.
 
         >>> appended = client.with_ack("all").append("orders", "fourth", receipt=True)
@@ -172,6 +174,8 @@ class Calls:
         `level` says how fresh the answer must be. By default, it is the log's own level, or `"linearizable"` if it has
         none. `at_least` is the position of an earlier append or read that the answer must include, and `on_unmet` says
         what a replica does if it can't meet that at once. `bookmark` is like `at_least`, but is valid at every site.
+
+        A topic with several partitions is refused: use `Client.read_topic`, or `Client.single_logs` for partition 0.
 
         >>> done = client.append("orders", ["first", "second"])
         >>> for record in client.read("orders", level="eventual", at_least=done.position):
@@ -392,12 +396,15 @@ class Calls:
         return wait(self._logs.trim_log(name, before_offset, incarnation))
 
     def delete_log(self, name: str, *, incarnation: int | None = None) -> Position:
-        """Deletes a log with all its records. With `incarnation`, only that log, and no newer one of the same name."""
+        """Deletes a log with all its records, or a topic with all its partitions.
+
+        With `incarnation`, it deletes only that log, and no newer one of the same name.
+        """
         return wait(self._logs.delete_log(name, incarnation))
 
     def fence(self, log: str, *, min_epoch: int | None = None, incarnation: int | None = None) -> Fence:
         """Makes the caller a log's only writer: appends without the returned epoch are refused from now on, however
-        late they arrive.
+        late they arrive. All partitions of a topic get the same epoch. It is refused while scheduled records wait.
 
         >>> fence = client.fence("orders")
         >>> with client.producer("orders", writer_epoch=fence.writer_epoch) as producer:

@@ -70,7 +70,8 @@ class Table(Gets):
     once: if an answer is lost, the client's retry reports the original success, not a mismatch with its own row.
 
     In a topic, gets and writes find each key in its partition. A write of keys in several partitions can't be atomic,
-    and raises `Invalid`. Scans, followers and caches use one partition; `Client.scan_topic` covers all.
+    and raises `Invalid`. So do scans, followers and caches of several partitions: name one, or use
+    `Client.scan_topic`.
     """
 
     __slots__ = ("_client", "_incarnation", "_name", "_partition", "_session")
