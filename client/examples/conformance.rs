@@ -19,7 +19,7 @@ use std::{collections::BTreeMap, error::Error as StdError, io, sync::mpsc, time:
 use futures::future::join_all;
 use quorate_client::{
     AppendOptions, AppendPart, Appended, Batch, Client, Effect, Error, ErrorKind, OnTrimmed,
-    ProducerId, Result, RetryDelay, TailEvent,
+    ProducerId, Record, Result, RetryDelay, TailEvent,
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -81,6 +81,7 @@ enum Command {
 struct Append {
     log: String,
     records: Vec<String>,
+    key: Option<String>,
     expected_offset: Option<u64>,
     writer_epoch: Option<u64>,
     batch: Option<usize>,
@@ -217,7 +218,12 @@ fn limited(client: &Client, timeout_ms: Option<u64>) -> Client {
 
 async fn append_once(client: &Client, append: Append) -> Result<Appended> {
     let client = limited(client, append.timeout_ms);
-    let Append { log, records, expected_offset, writer_epoch, .. } = append;
+    let Append { log, records, key, expected_offset, writer_epoch, .. } = append;
+    let record = |value: String| match &key {
+        Some(key) => Record::new(value).with_key(key.clone()),
+        None => Record::new(value),
+    };
+    let records: Vec<Record> = records.into_iter().map(record).collect();
     if expected_offset.is_none() && writer_epoch.is_none() {
         return client.append(&log, records).await;
     }

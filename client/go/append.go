@@ -136,7 +136,7 @@ func (c *Client) appendWith(
 		options.Producer = NewProducerID()
 	}
 	request := &pb.AppendRequest{
-		Part: batch.toPart(log, options.toWire()), Ack: options.Ack.toWire(), Receipt: receipt != nil,
+		Part: batch.toPart(log, c.conditions(options)), Ack: options.Ack.toWire(), Receipt: receipt != nil,
 	}
 	copies := 0
 	call := writeCall(log, true)
@@ -192,10 +192,13 @@ type AppendPart struct {
 
 func (p AppendPart) onlyChecks() bool { return len(p.Records) == 0 && len(p.If) > 0 }
 
-func (p AppendPart) conditions() *pb.AppendConditions {
-	conditions := p.Options.toWire()
+func (p AppendPart) conditions(client *Client) *pb.AppendConditions {
+	conditions := client.conditions(p.Options)
+	// The writes of a [Table] have chosen their partitions.
+	conditions.MeansTopic = conditions.MeansTopic && !p.table
 	conditions.Table = p.table || len(p.If) > 0
-	conditions.SolePartition = p.solePartition
+	// The row of a condition may be in another partition.
+	conditions.SolePartition = p.solePartition || conditions.MeansTopic && len(p.If) > 0
 	for _, condition := range p.If {
 		conditions.Keys = append(conditions.Keys, &pb.KeyCondition{Key: []byte(condition.Key), Offset: condition.Offset})
 	}
@@ -254,14 +257,14 @@ func (c *Client) appendStep(
 	for _, part := range parts {
 		ack = max(ack, part.Options.Ack)
 		if part.onlyChecks() {
-			request.Parts = append(request.Parts, &pb.AppendPart{Log: part.Log, Conditions: part.conditions()})
+			request.Parts = append(request.Parts, &pb.AppendPart{Log: part.Log, Conditions: part.conditions(c)})
 			continue
 		}
 		batch, err := encode(part.Records)
 		if err != nil {
 			return nil, err
 		}
-		request.Parts = append(request.Parts, batch.toPart(part.Log, part.conditions()))
+		request.Parts = append(request.Parts, batch.toPart(part.Log, part.conditions(c)))
 		repeatable = repeatable && part.Options.Producer != ProducerID{}
 	}
 	ctx, cancel := c.limited(ctx)

@@ -120,7 +120,7 @@ func (c *Client) claim(
 	}
 	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	if !terms.ofTopic {
-		c.warnOfPartitions(log, answer.Partitions, "Client.ConsumeTopic")
+		c.warnOfPartitions(log, answer.Partitions)
 		c.warnOfCompacted(log, answer.SkipsCompacted, "Client.ConsumeTopic")
 	}
 	claimed := Claimed{

@@ -116,7 +116,9 @@ type core struct {
 	sites []site
 	// nil if the client has no use for the roles of sites.
 	surveyor *surveyor
-	shared   *sharedProducers
+	// The producers of [Client.Append]. Those of [Client.AsLogs] send other conditions.
+	shared       *sharedProducers
+	sharedAsLogs *sharedProducers
 
 	// Ends with the client.
 	root context.Context
@@ -155,13 +157,14 @@ func New(options Options) (*Client, error) {
 	root, stop := context.WithCancel(context.Background())
 	client := &Client{
 		core: &core{
-			timeout:   options.Timeout,
-			shared:    &sharedProducers{slots: map[string]*slot{}},
-			root:      root,
-			stop:      stop,
-			ending:    map[chan struct{}]struct{}{},
-			producers: map[*Producer]struct{}{},
-			consumers: map[closable]struct{}{},
+			timeout:      options.Timeout,
+			shared:       &sharedProducers{slots: map[string]*slot{}},
+			sharedAsLogs: &sharedProducers{slots: map[string]*slot{}},
+			root:         root,
+			stop:         stop,
+			ending:       map[chan struct{}]struct{}{},
+			producers:    map[*Producer]struct{}{},
+			consumers:    map[closable]struct{}{},
 		},
 		route: options.Route,
 	}

@@ -215,7 +215,9 @@ func (c *Client) describeCursors(
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.DescribeCursorsResponse, error) {
 			return stub.DescribeCursors(ctx, request)
 		}))
-	c.warnOfPartitions(log, answer.GetHeader().GetPartitions(), "Client.ListCursors or TopicLag")
+	if err == nil {
+		err = c.checkWhole(log, answer.Header, "Client.ListCursors or TopicLag")
+	}
 	return answer, err
 }
 
@@ -232,7 +234,8 @@ type CursorOptions struct {
 	Incarnation uint64
 }
 
-// SetCursor creates a cursor, moves it, or sets what it keeps.
+// SetCursor creates a cursor, moves it, or sets what it keeps. In a topic, it does so in all partitions, returns the
+// cursor of partition 0, and refuses a move to an offset if there are several.
 func (c *Client) SetCursor(ctx context.Context, log, cursor string, options CursorOptions) (CursorInfo, error) {
 	request := &pb.SetCursorRequest{
 		Log:         log,
@@ -240,6 +243,7 @@ func (c *Client) SetCursor(ctx context.Context, log, cursor string, options Curs
 		Incarnation: optional(options.Incarnation),
 		Mode:        modeToWire(options.Shared),
 		To:          options.To.toWire(),
+		MeansTopic:  !c.asLogs,
 	}
 	if hold := options.Hold; hold != nil {
 		if err := checkUnits(hold.MaxAge); err != nil {
@@ -267,9 +271,12 @@ func (c *Client) SetCursor(ctx context.Context, log, cursor string, options Curs
 	return cursorFromWire(answer.Cursor), nil
 }
 
-// DeleteCursor deletes a cursor, and its workers lose their claims. It returns whether there was one.
+// DeleteCursor deletes a cursor, and its workers lose their claims. It returns whether there was one. In a
+// topic, it covers all partitions.
 func (c *Client) DeleteCursor(ctx context.Context, log, cursor string, options ChangeOptions) (bool, error) {
-	request := &pb.DeleteCursorRequest{Log: log, Cursor: cursor, Incarnation: optional(options.Incarnation)}
+	request := &pb.DeleteCursorRequest{
+		Log: log, Cursor: cursor, Incarnation: optional(options.Incarnation), MeansTopic: !c.asLogs,
+	}
 	answer, at, err := perform(ctx, c, writeCall(log, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.DeleteCursorResponse, error) {
 			return stub.DeleteCursor(ctx, request)

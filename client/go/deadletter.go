@@ -250,7 +250,7 @@ func (c *Client) checkDeadLetterLog(ctx context.Context, options ConsumeOptions,
 	probe := AppendPart{Log: target, Records: []Record{{}}, Options: AppendOptions{
 		ExpectedOffset: new(uint64(math.MaxUint64)), Producer: NewProducerID(),
 	}}
-	_, err := c.appendStep(ctx, with, []AppendPart{probe}, nil)
+	_, err := c.AsLogs().appendStep(ctx, with, []AppendPart{probe}, nil)
 	// Full disks say nothing about the log, and a worker may be what frees space.
 	if err != nil && err.Kind != ErrOffsetMismatch && err.Kind != ErrStorageFull {
 		return err

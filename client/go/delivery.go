@@ -248,7 +248,10 @@ func (d *Delivery) tryAppend(ctx context.Context, parts []AppendPart, deadLetter
 		producers[at] = c.takeProducer(parts[at].Log)
 		parts[at].Options.Producer, parts[at].Options.Sequence = producers[at].id, producers[at].next
 	}
-	appended, err := c.persistent.appendStep(ctx, []Acknowledgement{{
+	client := *c.persistent
+	// The program's own appends mean by a topic's name what its client does.
+	client.asLogs = c.client.asLogs || deadLetterLog != ""
+	appended, err := client.appendStep(ctx, []Acknowledgement{{
 		Log: c.log, Cursor: c.cursor, Claim: d.claim.number, Incarnation: d.claim.incarnation,
 		Done: d.succeeded(), Lease: c.options.Lease, State: d.state, DeadLetterLog: deadLetterLog,
 	}}, parts, nil)

@@ -34,8 +34,8 @@
 //
 // A topic spreads its records over several logs, its partitions. A [TopicProducer] chooses the partition by key, and the
 // workers of [Client.ConsumeTopic] share the partitions, so the records of each key are processed in order.
-// [Client.ReadTopic], [Client.TailTopic] and [Client.ScanTopic] read all partitions. Calls for one log cover only
-// partition 0 if they are given a topic's name, and warn of that once through package log/slog.
+// [Client.ReadTopic], [Client.TailTopic] and [Client.ScanTopic] read all partitions. A topic's name means the whole
+// topic, so a call that can't cover several partitions is refused, unless the client is from [Client.AsLogs].
 //
 // # Scheduled records
 //
@@ -100,8 +100,9 @@
 //	topicscan, topiccursors  their rows, merged by key; their cursors
 //	search, topicwrite       which partitions have a key; writing to those
 //	versions                 whether a condition on an offset may mean another partition
-//	warnings                 calls that cover less than their topic
+//	whole, warnings          calls that can't cover a whole topic; those that leave out records
 //	schedule, scheduled      records for later; their stored form
+//	schedulereplace          keeps one record for each id in a topic
 //	topicproducer            appending by key; partitioner maps keys to partitions
 //	topicconsumer, partition a worker on a topic; how it takes, serves and hands over one partition
 //	turns                    keeps a crash from using up the attempts of other partitions

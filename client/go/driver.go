@@ -258,9 +258,9 @@ func (d *driver) openStream() *appendStream {
 }
 
 func (d *driver) request(batch *inFlight) *appendMessage {
-	conditions := AppendOptions{
+	conditions := d.client.conditions(AppendOptions{
 		WriterEpoch: d.writerEpoch, Incarnation: d.producer.Incarnation(), Producer: d.id, Sequence: batch.sequence,
-	}
+	})
 	request := &pb.AppendRequest{Ack: d.ack.toWire(), Receipt: d.receipts}
 	if d.ack != AckQuorum {
 		// The node's report of missing copies has to arrive before the producer times out.
@@ -270,7 +270,7 @@ func (d *driver) request(batch *inFlight) *appendMessage {
 	return &appendMessage{
 		stream: &pb.AppendStreamRequest{Tag: batch.sequence},
 		append: request,
-		part:   &pb.AppendPart{Log: d.log, BatchCrc32C: new(batch.checksum), Conditions: conditions.toWire()},
+		part:   &pb.AppendPart{Log: d.log, BatchCrc32C: new(batch.checksum), Conditions: conditions},
 		batch:  batch.buffer,
 	}
 }

@@ -115,6 +115,9 @@ type Error struct {
 	Age *time.Duration
 	// Stamp is the position of the refusal in the history of the log's group, if it is part of that history.
 	Stamp *Stamp
+	// Partitioned comes with [ErrInvalid]: the name is that of a topic with several partitions, and the call can't cover
+	// them all. Use the call for topics, or [Client.AsLogs] if you mean partition 0.
+	Partitioned bool
 
 	// The state that led to the refusal of a read.
 	header *pb.ReadHeader
@@ -128,8 +131,6 @@ type Error struct {
 	wrongCluster bool
 	// The topic exists, but the log of one of its partitions does not.
 	lostPartition bool
-	// The call means a whole topic, and its log is only partition 0.
-	partitioned bool
 	// The call failed only because another one did.
 	secondary bool
 }
@@ -270,7 +271,7 @@ func fromDetail(detail *pb.ErrorDetail) *Error {
 		Stamp:        stampFromWire(detail.Stamp),
 		header:       detail.Header,
 		fromNode:     true,
-		partitioned:  detail.Reason == pb.ErrorReason_ERROR_REASON_PARTITIONED,
+		Partitioned:  detail.Reason == pb.ErrorReason_ERROR_REASON_PARTITIONED,
 	}
 	age := detail.AgeMs
 	if age == nil && detail.Header != nil {

@@ -334,6 +334,9 @@ func (s *fakeState) appendStep(request *pb.AppendMultiRequest) ([]*pb.AppendedPa
 		if producer.GetSequence() > 0 && s.logs[part.Log].producers[string(producer.Id)] == nil {
 			return nil, refusal(pb.ErrorKind_ERROR_KIND_PRODUCER_UNKNOWN)
 		}
+		if detail := s.logs[part.Log].refusesAsTopic(part); detail != nil && !s.has(part) {
+			return nil, detail
+		}
 		if kind := s.logs[part.Log].refuses(part); kind != 0 && !s.has(part) {
 			return nil, refusal(kind)
 		}
@@ -444,7 +447,8 @@ func (n *fakeNode) DescribeCursors(
 	if refused != nil && (log == nil || request.Cursor != "") {
 		return nil, statusOf(refused)
 	}
-	answer := &pb.DescribeCursorsResponse{}
+	_, header := n.describe(request.Log)
+	answer := &pb.DescribeCursorsResponse{Header: header}
 	for _, name := range slices.Sorted(maps.Keys(log.cursors)) {
 		if name <= request.PageToken || request.Cursor != "" && name != request.Cursor {
 			continue

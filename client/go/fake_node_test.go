@@ -498,6 +498,7 @@ func (n *fakeNode) describe(name string) (*pb.LogInfo, *pb.ReadHeader) {
 		return nil, header
 	}
 	header.StartOffset, header.NextOffset, header.Incarnation = log.start, log.next, log.incarnation
+	header.Partitions = log.partitions
 	return &pb.LogInfo{
 		Name: name, Incarnation: log.incarnation, StartOffset: log.start, NextOffset: log.next,
 		WriterEpoch: new(log.epoch), Retention: log.retention,

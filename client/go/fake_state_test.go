@@ -3,6 +3,7 @@ package quorate_test
 import (
 	"encoding/binary"
 	"hash/crc32"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -33,6 +34,8 @@ type fakeLog struct {
 	cursors                         map[string]*fakeCursor
 	// Only RefuseAppends with MaxRecords, and TrimAcknowledged, have an effect.
 	retention *pb.Retention
+	// Of the topic that begins with this log. The others don't exist.
+	partitions uint32
 }
 
 // Why the log refuses a new batch, apart from its producer. 0: it doesn't.
@@ -49,6 +52,21 @@ func (l *fakeLog) refuses(part *pb.AppendPart) pb.ErrorKind {
 		return pb.ErrorKind_ERROR_KIND_LOG_FULL
 	}
 	return 0
+}
+
+// Refuses an append that may belong in another partition.
+func (l *fakeLog) refusesAsTopic(part *pb.AppendPart) *pb.ErrorDetail {
+	if l.partitions <= 1 || !part.GetConditions().GetMeansTopic() {
+		return nil
+	}
+	records := decodeBatch(part.Batch).Records
+	hasKey := slices.ContainsFunc(records, func(record *pb.Record) bool { return record.Key != nil })
+	if !hasKey && part.Conditions.ExpectedOffset == nil {
+		return nil
+	}
+	detail := refusal(pb.ErrorKind_ERROR_KIND_INVALID)
+	detail.Reason = pb.ErrorReason_ERROR_REASON_PARTITIONED
+	return detail
 }
 
 func (l *fakeLog) trimAcknowledged() {
@@ -170,6 +188,9 @@ func (s *fakeState) append(part *pb.AppendPart) (*pb.AppendedPart, *pb.ErrorDeta
 		stale := refuse(pb.ErrorKind_ERROR_KIND_SEQUENCE_STALE)
 		stale.NextSequence = new(known.next)
 		return nil, stale
+	}
+	if detail := log.refusesAsTopic(part); detail != nil {
+		return nil, detail
 	}
 	if kind := log.refuses(part); kind != 0 {
 		return nil, refuse(kind)

@@ -86,7 +86,6 @@ func (t *Table) Follow(ctx context.Context, options FollowOptions) (*Follower, e
 	if err != nil {
 		return nil, err
 	}
-	t.client.warnOfPartitions(t.name, scanner.header.Partitions, "Table.Partition for each one, or Client.TailTopic")
 	f := &Follower{table: t.WithIncarnation(scanner.header.Incarnation), options: options, known: map[string]uint64{}}
 	f.begin(scanner)
 	return f, nil

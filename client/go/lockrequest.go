@@ -69,7 +69,7 @@ func (c *Client) TryLock(
 		return nil, LockHolder{}, newError(ErrInvalid, "the lease of a lock is between 1 ms and 24 hours")
 	}
 	request := &lockRequest{
-		client: c, log: lockPrefix + name,
+		client: c.AsLogs(), log: lockPrefix + name,
 		options: ClaimOptions{Attempt: NewProducerID(), Worker: options.Holder, Lease: lease, Create: true},
 	}
 	lock, holder, err := request.acquire(ctx, wait)

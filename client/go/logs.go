@@ -250,9 +250,11 @@ type ChangeOptions struct {
 
 // TrimLog removes all records below before permanently and frees their space. The other records keep their offsets.
 // It returns the first offset that can be read from now on. It fails with [ErrOutOfRange] if before is beyond the end
-// of the log.
+// of the log. A topic with several partitions is refused, because each has its own offsets.
 func (c *Client) TrimLog(ctx context.Context, name string, before uint64, options ChangeOptions) (uint64, error) {
-	request := &pb.TrimLogRequest{Name: name, BeforeOffset: before, Incarnation: optional(options.Incarnation)}
+	request := &pb.TrimLogRequest{
+		Name: name, BeforeOffset: before, Incarnation: optional(options.Incarnation), SingleLog: c.asLogs,
+	}
 	answer, at, err := perform(ctx, c, writeCall(name, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.TrimLogResponse, error) {
 			return stub.TrimLog(ctx, request)
@@ -266,6 +268,8 @@ func (c *Client) TrimLog(ctx context.Context, name string, before uint64, option
 
 // DeleteLog deletes a log with all its records. The call is not repeated after a lost answer, because it could delete a
 // log that was created in the meantime.
+//
+// Given a topic's name, it deletes all partitions.
 func (c *Client) DeleteLog(ctx context.Context, name string, options ChangeOptions) error {
 	if err := c.deleteLog(ctx, name, options.Incarnation, false); err != nil {
 		return err
@@ -274,7 +278,7 @@ func (c *Client) DeleteLog(ctx context.Context, name string, options ChangeOptio
 }
 
 func (c *Client) deleteLog(ctx context.Context, name string, incarnation uint64, repeatable bool) *Error {
-	request := &pb.DeleteLogRequest{Name: name, Incarnation: optional(incarnation)}
+	request := &pb.DeleteLogRequest{Name: name, Incarnation: optional(incarnation), SingleLog: c.asLogs}
 	answer, at, err := perform(ctx, c, writeCall(name, repeatable), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.DeleteLogResponse, error) {
 			return stub.DeleteLog(ctx, request)
@@ -287,7 +291,8 @@ func (c *Client) deleteLog(ctx context.Context, name string, incarnation uint64,
 }
 
 // SetReadLevel changes a log's own consistency level, which applies to reads that don't name one. The zero value
-// removes it. Each replica uses the new level from the moment it applies the change.
+// removes it. Each replica uses the new level from the moment it applies the change. In a topic, it covers all
+// partitions.
 func (c *Client) SetReadLevel(
 	ctx context.Context, name string, level ReadLevel, options ChangeOptions,
 ) (LogInfo, error) {
@@ -330,6 +335,9 @@ type FenceOptions struct {
 // Fence raises a log's writer epoch, so that earlier writers can't append any more. Use it to make sure that a log has
 // one writer at a time: the new writer fences the log, then appends with the returned epoch
 // ([ProducerOptions.WriterEpoch], [AppendOptions.WriterEpoch]).
+//
+// All partitions of a topic get the same epoch, for [Client.NewTopicProducer]. The rest of the answer describes
+// partition 0. It fails with [ErrInvalid] while scheduled records wait for the log.
 //
 // After a lost answer the call is repeated, which may raise the epoch more than once; the returned epoch is the
 // current one.

@@ -21,7 +21,8 @@ type partitionWorker struct {
 }
 
 func (p *partitionWorker) run() {
-	persistent := &Client{core: p.client.core, route: p.client.route, outage: &outage{report: p.outageReporter()}}
+	persistent := p.client.AsLogs()
+	persistent.outage = &outage{report: p.outageReporter()}
 	if !p.prepare(p.root) {
 		return
 	}

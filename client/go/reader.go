@@ -52,7 +52,7 @@ type Reader struct {
 }
 
 // Read reads the records that a log has now, and returns when the first part of the answer arrives. The context is for
-// the start only. To follow a log, use [Client.Tail].
+// the start only. To follow a log, use [Client.Tail]. A topic with several partitions needs [Client.ReadTopic].
 //
 //	reader, err := client.Read(ctx, "orders", quorate.ReadOptions{})
 //	…
@@ -87,9 +87,12 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 	if err != nil {
 		return nil, err
 	}
+	if err := c.checkWhole(log, first.Header, "Client.ReadTopic"); err != nil {
+		r.feed.close()
+		return nil, err
+	}
 	r.header = first.Header
 	r.progress.begin(cmp.Or(options.From, FromOldest()), options.Compacted, first.Header)
-	c.warnOfPartitions(log, r.header.Partitions, "Client.ReadTopic")
 	c.warnOfCompacted(log, r.header.SkipsCompacted, "Client.ReadTopic or ReadOptions.Compacted")
 	r.progress.push(first)
 	r.end = r.header.NextOffset

@@ -79,19 +79,21 @@ type Retained struct {
 }
 
 // SetRetention sets the given limits of a log, removes those in [Retention.Unset], and keeps the others. The zero value
-// removes all limits.
+// removes all limits. In a topic, it changes every partition, and the answer describes partition 0.
 func (c *Client) SetRetention(
 	ctx context.Context, name string, retention Retention, options ChangeOptions,
 ) (Retained, error) {
 	return c.retain(ctx, retention, &pb.SetRetentionRequest{Name: name, Incarnation: optional(options.Incarnation)})
 }
 
-// PreviewRetention returns what [Client.SetRetention] would trim, and changes nothing.
+// PreviewRetention returns what [Client.SetRetention] would trim, and changes nothing. A topic with several partitions
+// is refused.
 func (c *Client) PreviewRetention(ctx context.Context, name string, retention Retention) (Retained, error) {
 	return c.retain(ctx, retention, &pb.SetRetentionRequest{Name: name, DryRun: true})
 }
 
 func (c *Client) retain(ctx context.Context, retention Retention, request *pb.SetRetentionRequest) (Retained, error) {
+	request.SingleLog = c.asLogs
 	if err := retention.check(); err != nil {
 		return Retained{}, err
 	}

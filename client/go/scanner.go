@@ -56,7 +56,6 @@ func (t *Table) Scan(ctx context.Context, options ScanOptions) (*Scanner, error)
 	if err != nil {
 		return nil, err
 	}
-	t.client.warnOfPartitions(t.name, s.header.Partitions, "Client.ScanTopic")
 	return s, nil
 }
 
@@ -80,6 +79,10 @@ func (t *Table) scan(ctx context.Context, options ScanOptions) (*Scanner, *Error
 			// Without time to resume, the feed's first failure is final.
 			feed, first, err := t.client.openFeed(ctx, t.name, required, request, idleRead, 0)
 			if err != nil {
+				return nil, nil, err
+			}
+			if err := t.client.checkWhole(t.name, first.Header, "Client.ScanTopic or Table.Partition"); err != nil {
+				feed.close()
 				return nil, nil, err
 			}
 			return &Scanner{feed: feed, request: request, header: first.Header, ready: first.Rows}, first.Header, nil

@@ -23,9 +23,9 @@ func (c *Client) Schedule(log string) *Schedule { return &Schedule{c, log} }
 // Append schedules a record and returns its id, which is random if id is empty. It replaces a waiting record with the
 // same id. In a topic, the record goes to the partition of its key, or else to that of its id.
 //
-// It creates the schedule if there is none, which needs the permission configure on the log. It fails with [ErrInvalid]
-// if the log is a table or is fenced. With an error whose effect is unknown, it also returns the id: repeat the call
-// with it, or cancel it.
+// It needs the permission append on the log. In a topic, an id also needs read. It fails with [ErrInvalid] if the log is
+// a table or is fenced. With an error that may have had an effect, it also returns the id: repeat the call with it, or
+// cancel it.
 func (s *Schedule) Append(ctx context.Context, record Record, due Due, id string) (string, error) {
 	ctx, cancel := s.client.limited(ctx)
 	defer cancel()
@@ -45,22 +45,10 @@ func (s *Schedule) Append(ctx context.Context, record Record, due Due, id string
 	if record.Key != nil {
 		index = PartitionFor(record.Key, found.partitions)
 	}
-	err = s.put(ctx, found, index, row)
-	if err != nil && isLogGone(err) && err.Effect == EffectNone {
-		// A schedule is deleted with its log, which may have been created again.
-		err = s.put(ctx, found, index, row)
-	}
-	if err == nil && mayReplace {
-		err = forPartitions(0, found.partitions, func(other int) (err *Error) {
-			if other != index {
-				_, err = s.cancelIn(ctx, other, id)
-			}
-			return err.inPartition(s.log, other)
-		})
-		if err != nil {
-			err = err.within("the record is scheduled, but an earlier one with its id may still wait").
-				withEffect(EffectUnknown)
-		}
+	if mayReplace && found.partitions > 1 {
+		err = s.replace(ctx, found, index, row)
+	} else {
+		_, err = s.write(ctx, found, index, row)
 	}
 	if err != nil {
 		return id, err
@@ -69,7 +57,7 @@ func (s *Schedule) Append(ctx context.Context, record Record, due Due, id string
 }
 
 // Cancel removes a waiting record. It returns false if no record with this id waits, for example because it has been
-// appended already.
+// appended already. It needs the permissions append and read on the log.
 func (s *Schedule) Cancel(ctx context.Context, id string) (bool, error) {
 	ctx, cancel := s.client.limited(ctx)
 	defer cancel()
@@ -93,13 +81,13 @@ func (s *Schedule) Cancel(ctx context.Context, id string) (bool, error) {
 	return false, err
 }
 
-// List returns the waiting records, sorted by id.
+// List returns the waiting records, sorted by id. It needs the permission read on the log.
 func (s *Schedule) List(ctx context.Context) ([]Scheduled, error) {
 	partitions, err := s.partitions(ctx)
 	if err != nil {
 		return nil, err
 	}
-	byPartition := make([][]Scheduled, partitions)
+	byPartition := make([][]heldRow, partitions)
 	err = forPartitions(0, partitions, func(index int) (err *Error) {
 		byPartition[index], err = s.listIn(ctx, index)
 		return err.inPartition(s.log, index)
@@ -107,8 +95,16 @@ func (s *Schedule) List(ctx context.Context) ([]Scheduled, error) {
 	if err != nil {
 		return nil, err
 	}
-	all := slices.Concat(byPartition...)
-	slices.SortStableFunc(all, func(a, b Scheduled) int { return cmp.Compare(a.ID, b.ID) })
+	rows := slices.Concat(byPartition...)
+	slices.SortFunc(rows, func(a, b heldRow) int {
+		return cmp.Or(compareKeys(a.Row, b.Row), versionOf(b).compare(versionOf(a)))
+	})
+	// While a record is being replaced, two partitions have its id.
+	rows = slices.CompactFunc(rows, func(a, b heldRow) bool { return compareKeys(a.Row, b.Row) == 0 })
+	var all []Scheduled
+	for _, row := range rows {
+		all = append(all, scheduledFromWire(row.Row, row.partition))
+	}
 	return all, nil
 }
 
@@ -149,17 +145,26 @@ func (s *Schedule) confirmed(log *pb.LogInfo) *Table {
 	return s.client.AsLogs().Table(log.Name).WithIncarnation(log.Incarnation)
 }
 
-func (s *Schedule) put(ctx context.Context, found topic, index int, row Record) *Error {
+func (s *Schedule) write(ctx context.Context, found topic, index int, row Record) (Appended, *Error) {
+	written, err := s.put(ctx, found, index, row)
+	if err != nil && isLogGone(err) && err.Effect == EffectNone {
+		// A schedule is deleted with its log, which may have been created again.
+		return s.put(ctx, found, index, row)
+	}
+	return written, err
+}
+
+func (s *Schedule) put(ctx context.Context, found topic, index int, row Record) (Appended, *Error) {
 	table, err := s.table(ctx, index)
 	if table == nil && err == nil {
 		table, err = s.create(ctx, found, index)
 	}
 	if err != nil {
 		// No record was scheduled, whatever has become of the table.
-		return err.withEffect(EffectNone)
+		return Appended{}, err.withEffect(EffectNone)
 	}
-	_, failure := table.Write(ctx, []Record{row}, AppendOptions{})
-	return asError(failure)
+	written, failure := table.Write(ctx, []Record{row}, AppendOptions{})
+	return written, asError(failure)
 }
 
 func (s *Schedule) create(ctx context.Context, found topic, index int) (*Table, *Error) {
@@ -188,15 +193,11 @@ func (s *Schedule) cancelIn(ctx context.Context, index int, id string) (bool, *E
 		return false, err
 	}
 	_, failure := table.Delete(ctx, id, IfPresent(id))
-	err = asError(failure)
 	// A retry of a deletion that took effect gets its first answer, and so never a mismatch.
-	if err != nil && (err.Kind == ErrKeyMismatch || isLogGone(err) && err.Effect == EffectNone) {
-		return false, nil
-	}
-	return err == nil, err
+	return failure == nil, unlessChanged(asError(failure))
 }
 
-func (s *Schedule) listIn(ctx context.Context, index int) ([]Scheduled, *Error) {
+func (s *Schedule) listIn(ctx context.Context, index int) ([]heldRow, *Error) {
 	table, err := s.table(ctx, index)
 	if table == nil {
 		return nil, err
@@ -206,13 +207,13 @@ func (s *Schedule) listIn(ctx context.Context, index int) ([]Scheduled, *Error) 
 		return nil, err
 	}
 	defer scanner.Close()
-	var all []Scheduled
+	var all []heldRow
 	for {
 		if err := scanner.fill(ctx); err != nil || len(scanner.ready) == 0 {
 			return all, err
 		}
 		for _, row := range scanner.ready {
-			all = append(all, scheduledFromWire(row, index))
+			all = append(all, heldRow{row, index})
 		}
 		scanner.ready = nil
 	}

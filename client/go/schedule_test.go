@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -54,6 +55,7 @@ func checkSchedule(t topicTest) {
 		t.Fatalf("%+v", waiting)
 	}
 	expectFailure(t.T, t.client.DeleteTopic(t.ctx, t.topic), quorate.ErrInvalid, quorate.EffectNone)
+	t.refused(second(t.client.Fence(t.ctx, t.topic, quorate.FenceOptions{})), quorate.ErrInvalid)
 
 	tailer := t.tail(quorate.FromOldest())
 	for _, due := range []quorate.Due{{}, quorate.DueIn(50 * time.Millisecond), quorate.DueAt(time.Unix(1, 0))} {
@@ -80,5 +82,29 @@ func checkReplacedSchedule(t topicTest) {
 	}
 	if listed := t.command("scan", t.topic, "--scheduled"); !strings.Contains(listed, "order") {
 		t.Errorf("the command line lists %q", listed)
+	}
+}
+
+func checkConcurrentReplacements(t topicTest) {
+	schedule := t.client.Schedule(t.topic)
+	for round := range 10 {
+		id := fmt.Sprint("order-", round)
+		var callers sync.WaitGroup
+		for _, key := range []string{"ada", "bob", "cy"} {
+			callers.Go(func() {
+				if _, err := schedule.Append(t.ctx, quorate.Put(key, nil), quorate.DueIn(time.Hour), id); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		callers.Wait()
+		// A list shows each id once, so this counts the rows.
+		rows := 0
+		for _, log := range []string{t.topic, t.topic + "/1", t.topic + "/2"} {
+			// A partition without a schedule has no rows.
+			found, _ := t.client.Table(quorate.ScheduleName(log)).GetMany(t.ctx, []string{id}, quorate.Consistency{})
+			rows += len(found.Rows)
+		}
+		t.expect(rows, "1")
 	}
 }

@@ -34,6 +34,9 @@ type slot struct {
 // after the other keep their order. Concurrent calls are combined into batches, so hundreds of them cost little more
 // than one.
 //
+// In a topic with several partitions, records without a key go to partition 0, and those with a key are refused: send
+// them with a [TopicProducer].
+//
 // If the log was fenced, it fails with [ErrFenced]: append with a [Producer] and its writer epoch instead. If the
 // context ends too early, the error may have EffectUnknown: the records may still be appended.
 func (c *Client) Append(ctx context.Context, log string, records ...Record) (Appended, error) {
@@ -50,7 +53,7 @@ func (c *Client) Append(ctx context.Context, log string, records ...Record) (App
 		}
 		producer, err := slot.wait(ctx)
 		if err != nil {
-			c.shared.leave(slot)
+			c.sharedProducers().leave(slot)
 			if !isNew && (err.Retryable || err.cause != nil) && ctx.Err() == nil {
 				// The caller that looked up the log had less time.
 				continue
@@ -58,7 +61,7 @@ func (c *Client) Append(ctx context.Context, log string, records ...Record) (App
 			return Appended{}, err
 		}
 		appended, err := producer.append(ctx, records, submission{bytes: bytes})
-		c.shared.leave(slot)
+		c.sharedProducers().leave(slot)
 		if err == nil {
 			return appended, nil
 		}
@@ -66,7 +69,11 @@ func (c *Client) Append(ctx context.Context, log string, records ...Record) (App
 			return Appended{}, err
 		}
 		// A failed producer can't be used again. The next call gets another one.
-		c.shared.discard(log, slot)
+		c.sharedProducers().discard(log, slot)
+		if err.Partitioned && err.Effect == EffectNone {
+			// The records with keys may be those of another caller.
+			return c.AppendWith(ctx, log, records, AppendOptions{})
+		}
 		// The cause is not this append: another append failed, or the log was deleted and created again, or the
 		// producer was closed because there were too many.
 		notOurs := err.secondary || err.Kind == ErrLogRecreated || err.Kind == ErrClosed
@@ -75,6 +82,13 @@ func (c *Client) Append(ctx context.Context, log string, records ...Record) (App
 		}
 		attempt++
 	}
+}
+
+func (c *Client) sharedProducers() *sharedProducers {
+	if c.asLogs {
+		return c.sharedAsLogs
+	}
+	return c.shared
 }
 
 // The producer, perhaps when another caller has opened it.
@@ -97,7 +111,7 @@ func (p *Producer) append(ctx context.Context, records []Record, submission subm
 
 // The producer of a log, for one append. Call [sharedProducers.leave] after it. isNew: nobody has opened it yet.
 func (c *Client) slotOf(log string) (found *slot, isNew bool) {
-	s := c.shared
+	s := c.sharedProducers()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if known, ok := s.slots[log]; ok {
@@ -116,7 +130,7 @@ func (c *Client) open(ctx context.Context, log string, slot *slot) {
 	defer close(slot.ready)
 	slot.producer, slot.err = c.openProducer(ctx, log, ProducerOptions{}, sharing{})
 	if slot.err != nil {
-		c.shared.discard(log, slot)
+		c.sharedProducers().discard(log, slot)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 //
 // If the name is that of a topic with several partitions, gets and writes search all of them, which needs the
 // permission read. The newest row of a key wins, and a write changes every partition that has the key. A new key goes
-// to the partition of [PartitionFor]. Scans, followers and caches cover only partition 0; see [Client.ScanTopic].
+// to the partition of [PartitionFor]. Scans, followers and caches are refused; see [Client.ScanTopic].
 //
 // Calls fail with [ErrInvalid] if the log is not a table. All methods may be called from several goroutines.
 type Table struct {

@@ -69,7 +69,7 @@ func (c *Client) CreateTable(
 }
 
 // SetTableLimits sets the limits of a table that are not 0, removes those in [TableLimits.Unset], and keeps the others.
-// A table that exceeds the new limits keeps its rows.
+// A table that exceeds the new limits keeps its rows. In a topic, it changes every partition.
 func (c *Client) SetTableLimits(
 	ctx context.Context, name string, limits TableLimits, options ChangeOptions,
 ) (LogInfo, error) {
@@ -78,6 +78,7 @@ func (c *Client) SetTableLimits(
 	}
 	request := &pb.SetTableLimitsRequest{Name: name, Limits: limits.toWire(), Incarnation: optional(options.Incarnation)}
 	request.Unset = limits.Unset.toWire()
+	request.SingleLog = c.asLogs
 	answer, at, err := perform(ctx, c, writeCall(name, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetTableLimitsResponse, error) {
 			return stub.SetTableLimits(ctx, request)

@@ -54,6 +54,7 @@ type TailOptions struct {
 //
 // Use it from one goroutine at a time.
 type Tailer struct {
+	client   *Client
 	feed     *feed
 	progress progress
 	options  TailOptions
@@ -69,7 +70,8 @@ type Tailer struct {
 }
 
 // Tail follows a log: existing records first, if you name a start, then new ones as they are appended. It returns when
-// the first header arrives. The context is for the start only.
+// the first header arrives. The context is for the start only. A topic with several partitions needs
+// [Client.TailTopic].
 //
 //	tailer, err := client.Tail(ctx, "orders", quorate.TailOptions{From: quorate.FromOffset(7)})
 //	…
@@ -82,7 +84,6 @@ func (c *Client) Tail(ctx context.Context, log string, options TailOptions) (*Ta
 	if err != nil {
 		return nil, err
 	}
-	c.warnOfPartitions(log, t.header.Partitions, "Client.TailTopic")
 	c.warnOfCompacted(log, t.header.SkipsCompacted, "Client.TailTopic or TailOptions.Compacted")
 	return t, nil
 }
@@ -97,7 +98,7 @@ func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Ta
 	}
 	ctx, cancel := c.limited(ctx)
 	defer cancel()
-	t := &Tailer{options: options, request: &pb.TailRequest{
+	t := &Tailer{client: c, options: options, request: &pb.TailRequest{
 		Log:         log,
 		Incarnation: optional(options.Incarnation),
 		Filter:      options.filter,
@@ -107,7 +108,7 @@ func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Ta
 		Compacted:        options.Compacted,
 	}}
 	for {
-		first, err := t.open(ctx, c)
+		first, err := t.open(ctx)
 		if err == nil {
 			t.progress.begin(cmp.Or(t.options.From, FromEnd()), options.Compacted, first.Header)
 			t.note(first)
@@ -120,14 +121,18 @@ func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Ta
 	}
 }
 
-func (t *Tailer) open(ctx context.Context, c *Client) (*pb.ReadResponse, *Error) {
+func (t *Tailer) open(ctx context.Context) (*pb.ReadResponse, *Error) {
 	log, idle := t.request.Log, max(t.options.HeaderInterval*missedHeaders, minIdleTail)
 	t.request.From = t.options.From.toWire()
 	return withinSession(ctx, t.options.session, log, t.options.Consistency,
 		func(required Consistency) (*pb.ReadResponse, *pb.ReadHeader, *Error) {
 			t.request.Consistency = required.toWire()
-			feed, first, err := c.openFeed(ctx, log, required, tailRequest(t.request), idle, t.options.ResumeTimeout)
+			feed, first, err := t.client.openFeed(ctx, log, required, tailRequest(t.request), idle, t.options.ResumeTimeout)
 			if err != nil {
+				return nil, nil, err
+			}
+			if err := t.checkWhole(first); err != nil {
+				feed.close()
 				return nil, nil, err
 			}
 			t.feed = feed
@@ -157,6 +162,7 @@ func (t *Tailer) All(ctx context.Context) iter.Seq2[ReadRecord, error] {
 // final:
 //   - [ErrTrimmed] if records were trimmed before this tail got to them, and there is no [TailOptions.OnTrimmed]
 //   - [ErrLogNotFound] or [ErrLogRecreated] if the log was deleted
+//   - [ErrInvalid] if the log has become a topic with several partitions
 //   - another kind if the stream broke and could not be resumed in time ([TailOptions.ResumeTimeout])
 //
 // Close the tailer when you need no more records.
@@ -233,10 +239,17 @@ func (t *Tailer) fetch(ctx context.Context) *Error {
 		return err
 	case response == nil:
 		return t.feed.broke(broken(EffectNone, "the node ended the tail").at(t.feed.endpoint))
-	default:
-		t.note(response)
-		return nil
 	}
+	if err := t.checkWhole(response); err != nil {
+		return err
+	}
+	t.note(response)
+	return nil
+}
+
+// A topic can grow at any time, so each header is checked.
+func (t *Tailer) checkWhole(response *pb.ReadResponse) *Error {
+	return t.client.checkWhole(t.request.Log, response.Header, "Client.TailTopic")
 }
 
 // Remembers a message. First its header or position, before its records are returned: from then on, the session has

@@ -181,7 +181,7 @@ func checkLostPartition(t topicTest) {
 	check(t, t.client.DeleteLog(t.ctx, fmt.Sprint(t.topic, "/", lost), quorate.ChangeOptions{}))
 	recreate()
 	check(t, worker.Close(t.ctx))
-	check(t, t.client.DeleteLog(t.ctx, t.topic, quorate.ChangeOptions{}))
+	check(t, t.client.AsLogs().DeleteLog(t.ctx, t.topic, quorate.ChangeOptions{}))
 	for _, partitions := range []int{1, 6} {
 		_, err = t.client.CreateTopic(t.ctx, t.topic, quorate.TopicOptions{Partitions: partitions, IfAbsent: true})
 		t.refused(err, quorate.ErrInvalid)

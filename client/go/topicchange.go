@@ -185,7 +185,7 @@ func (c *Client) removeLeftovers(ctx context.Context, name string) (bool, *Error
 
 // Succeeds if that incarnation is gone afterwards, whoever deleted it.
 func (c *Client) deleteIfPresent(ctx context.Context, name string, incarnation uint64) *Error {
-	if err := c.deleteLog(ctx, name, incarnation, true); err != nil && !isLogGone(err) {
+	if err := c.AsLogs().deleteLog(ctx, name, incarnation, true); err != nil && !isLogGone(err) {
 		return err
 	}
 	return nil

@@ -120,7 +120,7 @@ func (c *Client) RewindTopic(ctx context.Context, name, cursor string, to Start)
 	moved := make([]CursorInfo, len(logs))
 	err = forPartitions(0, len(logs), func(index int) *Error {
 		var failure error
-		moved[index], failure = c.SetCursor(ctx, logs[index].Name, cursor, moves[index])
+		moved[index], failure = c.AsLogs().SetCursor(ctx, logs[index].Name, cursor, moves[index])
 		return asError(failure).inPartition(name, index)
 	})
 	if err == nil {

@@ -27,7 +27,7 @@ func TestKeysOfTopicsOnRealNodes(t *testing.T) {
 		"a-lost-partition-never-proves-a-key-absent":  checkKeysOfLostPartition,
 		"compacted-records-reach-readers-and-workers": checkCompactedRecords,
 		"growth-keeps-the-topics-settings":            checkGrownSettings,
-		"calls-for-partition-0-warn-once":             checkWarnings,
+		"calls-for-partition-0-are-refused-or-warn":   checkCallsForOneLog,
 	}, createCompactedTopic)
 }
 
@@ -130,7 +130,7 @@ func checkAmbiguousOffset(t topicTest) {
 	t.put(users, "abc", "other")
 	_, err = users.Put(t.ctx, "abc", []byte("stale"), quorate.IfOffset("abc", 0))
 	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
-	_, err = t.client.TrimLog(t.ctx, t.topic, 2, quorate.ChangeOptions{})
+	_, err = t.client.AsLogs().TrimLog(t.ctx, t.topic, 2, quorate.ChangeOptions{})
 	check(t, err)
 	_, err = users.Put(t.ctx, "abc", []byte("stale"), quorate.IfOffset("abc", 0))
 	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
@@ -199,7 +199,7 @@ func (t topicTest) compact() {
 	for _, key := range []string{"cy", "eve", "cy", "cy", "fay"} {
 		t.put(t.client.Table(t.topic).Partition(0), key, "new")
 	}
-	_, err := t.client.TrimLog(t.ctx, t.topic, 4, quorate.ChangeOptions{})
+	_, err := t.client.AsLogs().TrimLog(t.ctx, t.topic, 4, quorate.ChangeOptions{})
 	check(t, err)
 }
 
@@ -244,7 +244,7 @@ func checkGrownSettings(t topicTest) {
 	t.put(t.client.Table(t.topic).Partition(4), "ada", "in a table")
 	// Only the added partition is left to recreate the settings from.
 	for _, suffix := range []string{"", "/1", "/2", "/3"} {
-		check(t, t.client.DeleteLog(t.ctx, t.topic+suffix, quorate.ChangeOptions{}))
+		check(t, t.client.AsLogs().DeleteLog(t.ctx, t.topic+suffix, quorate.ChangeOptions{}))
 	}
 	for partition := range 4 {
 		t.command("topic", "recreate", t.topic, "--partition", fmt.Sprint(partition))
@@ -254,32 +254,39 @@ func checkGrownSettings(t topicTest) {
 	}
 }
 
-func checkWarnings(t topicTest) {
-	t.put(t.client.Table(t.topic), "abc", "elsewhere")
-	calls := []func(*quorate.Client) error{
+func checkCallsForOneLog(t topicTest) {
+	client := t.cluster.client()
+	check(t, second(client.AsLogs().Consume(t.ctx, t.topic, "one", quorate.ConsumeOptions{})))
+	t.expectWarnings(t.topic, 0)
+	for range 2 {
+		check(t, second(client.Consume(t.ctx, t.topic, "one", quorate.ConsumeOptions{})))
+		t.expectWarnings(t.topic, 1)
+	}
+	check(t, client.Close())
+
+	client = t.cluster.client()
+	for _, call := range []func(*quorate.Client) error{
 		func(c *quorate.Client) error { return second(c.Read(t.ctx, t.topic, quorate.ReadOptions{})) },
 		func(c *quorate.Client) error { return second(c.Tail(t.ctx, t.topic, quorate.TailOptions{})) },
 		func(c *quorate.Client) error { return second(c.Table(t.topic).Scan(t.ctx, quorate.ScanOptions{})) },
 		func(c *quorate.Client) error { return second(c.Table(t.topic).Cached(t.ctx, quorate.CacheOptions{})) },
-		func(c *quorate.Client) error {
-			return second(c.Consume(t.ctx, t.topic, "one", quorate.ConsumeOptions{}))
-		},
+		func(c *quorate.Client) error { return second(c.TrimLog(t.ctx, t.topic, 0, quorate.ChangeOptions{})) },
 		func(c *quorate.Client) error {
 			return second(c.DescribeCursor(t.ctx, t.topic, "one", quorate.Consistency{}))
 		},
-	}
-	for earlier, call := range calls {
-		client := t.cluster.client()
+		func(c *quorate.Client) error {
+			return second(c.SetCursor(t.ctx, t.topic, "two", quorate.CursorOptions{To: quorate.AtOffset(0)}))
+		},
+	} {
+		expectPartitioned(t.T, call(client))
 		check(t, call(client.AsLogs()))
-		t.expectWarnings(t.topic, earlier)
-		check(t, call(client))
-		check(t, call(client))
-		t.expectWarnings(t.topic, earlier+1)
-		check(t, client.Close())
 	}
+	check(t, client.Close())
+	expectPartitioned(t.T, second(t.client.Append(t.ctx, t.topic, quorate.Put("ada", nil))))
+
 	t.compact()
 	t.expect(valuesOf(t.ctx, t, t.client.AsLogs(), t.topic), "[new]")
-	t.expectWarnings(t.topic, len(calls)+1)
+	t.expectWarnings(t.topic, 2)
 }
 
 func second[T any](_ T, err error) error { return err }

@@ -40,10 +40,11 @@ type Sent struct {
 }
 
 // NewTopicProducer looks up a topic and opens a producer for it. The options apply to each partition, and can't include
-// an id, a sequence, a writer epoch or an incarnation, which belong to one log.
+// an id, a sequence or an incarnation, which belong to one log. If the topic was fenced, they need the writer epoch that
+// [Client.Fence] has returned.
 func (c *Client) NewTopicProducer(ctx context.Context, name string, options ProducerOptions) (*TopicProducer, error) {
-	if options.ID != (ProducerID{}) || options.WriterEpoch != 0 || options.Incarnation != 0 {
-		return nil, newError(ErrInvalid, "ID, WriterEpoch and Incarnation belong to one log; use NewProducer")
+	if options.ID != (ProducerID{}) || options.Incarnation != 0 {
+		return nil, newError(ErrInvalid, "ID and Incarnation belong to one log; use NewProducer")
 	}
 	if err := options.complete(); err != nil {
 		return nil, err
@@ -54,8 +55,8 @@ func (c *Client) NewTopicProducer(ctx context.Context, name string, options Prod
 	}
 	watching, stop := context.WithCancel(c.root)
 	p := &TopicProducer{
-		client: c, options: options, stop: stop, topic: found, producers: map[int]*Producer{}, unkeyed: rand.Uint32(),
-		trunks: &trunks{joinable: map[trunkKey]*trunk{}},
+		client: c.AsLogs(), options: options, stop: stop, topic: found, producers: map[int]*Producer{},
+		unkeyed: rand.Uint32(), trunks: &trunks{joinable: map[trunkKey]*trunk{}},
 	}
 	if !c.spawn(func() { c.watchTopic(watching, found, p.grow) }) {
 		stop()

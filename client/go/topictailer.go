@@ -58,7 +58,7 @@ func (c *Client) TailTopic(ctx context.Context, name string, options TopicTailOp
 	if err != nil {
 		return nil, err
 	}
-	t := &TopicTailer{client: c, options: options, batches: make(chan partitionBatch)}
+	t := &TopicTailer{client: c.AsLogs(), options: options, batches: make(chan partitionBatch)}
 	t.root, t.stop = context.WithCancelCause(c.root)
 	err = forPartitions(0, len(logs), func(index int) *Error {
 		return t.follow(ctx, name, index, logs[index], options.From).inPartition(name, index)

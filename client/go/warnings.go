@@ -2,22 +2,14 @@ package quorate
 
 import "log/slog"
 
-// AsLogs returns the same client, for which a topic's name means only its partition 0. Its tables don't search other
-// partitions, and its calls don't warn about them. Closing one client closes both.
-func (c *Client) AsLogs() *Client {
-	variant := *c
-	variant.asLogs = true
-	return &variant
-}
-
 // A client gives each warning once.
 type warning struct{ log, message string }
 
-// Warns if an answer shows that its log is partition 0 of several.
-func (c *Client) warnOfPartitions(log string, partitions uint32, instead string) {
+// Warns a worker whose log is partition 0 of several.
+func (c *Client) warnOfPartitions(log string, partitions uint32) {
 	if partitions > 1 && !c.asLogs {
 		c.warn(log, "this call covers only partition 0 of the topic",
-			"partitions", partitions, "use", instead+", or Client.AsLogs if you mean that partition")
+			"partitions", partitions, "use", "Client.ConsumeTopic, or Client.AsLogs if you mean that partition")
 	}
 }
 

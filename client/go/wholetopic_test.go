@@ -19,14 +19,16 @@ func createTopic(t topicTest) {
 
 func TestWholeTopicsOnRealNodes(t *testing.T) {
 	tests := map[string]func(topicTest){
-		"readers-get-all-partitions-even-added-ones":  checkTopicReaders,
-		"a-cursor-moves-in-all-partitions":            checkRewind,
-		"a-lost-partition-is-named":                   checkReadsOfLostPartition,
-		"an-interrupted-growth-is-finished":           checkInterruptedGrowth,
-		"an-interrupted-deletion-is-finished":         checkInterruptedDeletion,
-		"a-deletion-removes-only-what-the-topic-left": checkLeftovers,
-		"scheduled-records-wait-and-come-once":        checkSchedule,
-		"an-id-that-waits-is-replaced":                checkReplacedSchedule,
+		"readers-get-all-partitions-even-added-ones":   checkTopicReaders,
+		"a-cursor-moves-in-all-partitions":             checkRewind,
+		"a-lost-partition-is-named":                    checkReadsOfLostPartition,
+		"an-interrupted-growth-is-finished":            checkInterruptedGrowth,
+		"an-interrupted-deletion-is-finished":          checkInterruptedDeletion,
+		"a-deletion-removes-only-what-the-topic-left":  checkLeftovers,
+		"scheduled-records-wait-and-come-once":         checkSchedule,
+		"an-id-that-waits-is-replaced":                 checkReplacedSchedule,
+		"concurrent-callers-leave-one-record-of-an-id": checkConcurrentReplacements,
+		"changes-by-name-cover-all-partitions":         checkChangesByName,
 	}
 	runTopicTests(t, tests, createTopic)
 }
@@ -228,8 +230,31 @@ func checkInterruptedDeletion(t topicTest) {
 
 func checkLeftovers(t topicTest) {
 	check(t, second(t.client.CreateLog(t.ctx, t.topic+"/7", quorate.CreateOptions{})))
-	check(t, t.client.DeleteLog(t.ctx, t.topic, quorate.ChangeOptions{}))
+	check(t, t.client.AsLogs().DeleteLog(t.ctx, t.topic, quorate.ChangeOptions{}))
 	t.expect(t.list(t.topic), "[1] [/1 /2]")
 	check(t, t.client.DeleteTopic(t.ctx, t.topic))
 	t.expect(t.list(t.topic), "[1] []")
+}
+
+func checkChangesByName(t topicTest) {
+	retention := quorate.Retention{MaxAge: 2 * time.Hour}
+	check(t, second(t.client.SetRetention(t.ctx, t.topic, retention, quorate.ChangeOptions{})))
+	fenced, err := t.client.Fence(t.ctx, t.topic, quorate.FenceOptions{})
+	check(t, err)
+	info, err := t.client.GrowTopic(t.ctx, t.topic, 4)
+	check(t, err)
+	for _, partition := range info.Partitions {
+		t.expect(partition.Retention.MaxAge, "2h0m0s")
+		t.refused(second(t.client.Append(t.ctx, partition.Name, quorate.Text("old"))), quorate.ErrFenced)
+	}
+	producer, err := t.client.NewTopicProducer(t.ctx, t.topic, quorate.ProducerOptions{WriterEpoch: fenced.WriterEpoch})
+	check(t, err)
+	t.expect(t.send(producer, "new"), "3")
+
+	check(t, second(t.client.SetCursor(t.ctx, t.topic, "billing", quorate.CursorOptions{To: quorate.AtEnd()})))
+	t.expect(t.lag(), "[billing=[0 0 0 0]]")
+	check(t, second(t.client.DeleteCursor(t.ctx, t.topic, "billing", quorate.ChangeOptions{})))
+	t.expect(t.lag(), "[]")
+	check(t, t.client.DeleteLog(t.ctx, t.topic, quorate.ChangeOptions{}))
+	t.expect(t.list(t.topic), "[] []")
 }

@@ -81,7 +81,7 @@ func (c *Client) writeTables(ctx context.Context, session *Session, parts []Appe
 		whole[at].solePartition = !c.asLogs
 	}
 	appended, err := c.writeLogs(ctx, session, whole)
-	if err != nil && err.partitioned && err.Effect == EffectNone {
+	if err != nil && err.Partitioned && err.Effect == EffectNone {
 		appended, err = c.writePartitions(ctx, session, parts)
 	}
 	if err != nil {

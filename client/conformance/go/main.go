@@ -164,11 +164,17 @@ func texts(values []string) []quorate.Record {
 }
 
 func appendOnce(ctx context.Context, client *quorate.Client, c command) (quorate.Appended, error) {
+	records := texts(c.Records)
+	if c.Key != nil {
+		for at := range records {
+			records[at].Key = []byte(*c.Key)
+		}
+	}
 	if c.ExpectedOffset == nil && c.WriterEpoch == 0 {
-		return client.Append(ctx, c.Log, texts(c.Records)...)
+		return client.Append(ctx, c.Log, records...)
 	}
 	conditions := quorate.AppendOptions{ExpectedOffset: c.ExpectedOffset, WriterEpoch: c.WriterEpoch}
-	return client.AppendWith(ctx, c.Log, texts(c.Records), conditions)
+	return client.AppendWith(ctx, c.Log, records, conditions)
 }
 
 // Appends the records to c.Log and copies of them to c.To, in one step.

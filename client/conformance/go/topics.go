@@ -17,7 +17,7 @@ type topicCommand struct {
 	Partition *int     `json:"partition"`
 	Target    string   `json:"target"`
 	By        string   `json:"by"`
-	With      string   `json:"with"`
+	MaxAgeMS  int64    `json:"max_age_ms"`
 }
 
 var lacksSettings = answer{"lacks": "the Go SDK has no settings of topics"}
@@ -38,7 +38,12 @@ func callTopic(ctx context.Context, client *quorate.Client, c command) (answer, 
 	case "grow":
 		_, err = client.GrowTopic(ctx, c.Log, c.Partitions)
 	case "delete":
+		if c.By == "log" {
+			return answer{}, client.DeleteLog(ctx, c.Log, quorate.ChangeOptions{})
+		}
 		err = client.DeleteTopic(ctx, c.Log)
+	case "retain":
+		return retain(ctx, client, c)
 	case "list":
 		return listTopics(ctx, client, c)
 	case "put", "remove", "get":
@@ -78,7 +83,7 @@ func callTopic(ctx context.Context, client *quorate.Client, c command) (answer, 
 
 // Sends each record with the text before its colon as the key, without waiting for each answer.
 func send(ctx context.Context, client *quorate.Client, c command) (answer, error) {
-	producer, err := client.NewTopicProducer(ctx, c.Log, quorate.ProducerOptions{})
+	producer, err := client.NewTopicProducer(ctx, c.Log, quorate.ProducerOptions{WriterEpoch: c.WriterEpoch})
 	if err != nil {
 		return nil, err
 	}

@@ -125,12 +125,21 @@ func lag(ctx context.Context, client *quorate.Client, c command) (answer, error)
 }
 
 func listCursors(ctx context.Context, client *quorate.Client, c command) (answer, error) {
+	cursors := [][]any{}
+	if c.By == "log" {
+		for cursor, err := range client.Cursors(ctx, c.Log, quorate.Consistency{}) {
+			if err != nil {
+				return nil, err
+			}
+			cursors = append(cursors, []any{c.Log, cursor.Name, cursor.BehindRecords})
+		}
+		return answer{"cursors": cursors}, nil
+	}
 	query := quorate.CursorQuery{LogPrefix: c.Log, Cursor: c.Cursor}
 	if c.By == "topic" {
 		query = quorate.CursorQuery{Topic: c.Log, Cursor: c.Cursor}
 	}
 	listed, err := client.ListCursors(ctx, query)
-	cursors := [][]any{}
 	for _, cursor := range listed {
 		cursors = append(cursors, []any{cursor.Log, cursor.Name, cursor.BehindRecords})
 	}
@@ -153,24 +162,24 @@ func countWarnings(ctx context.Context, client *quorate.Client, c command) (answ
 }
 
 func valuesOfOneLog(ctx context.Context, client *quorate.Client, c command) (any, error) {
-	if c.With == "read" {
-		reader, err := client.Read(ctx, c.Log, quorate.ReadOptions{})
-		if err != nil {
-			return nil, err
-		}
-		read, err := values(reader.All(ctx), -1)
-		return read["records"], err
-	}
-	scanner, err := client.Table(c.Log).Scan(ctx, quorate.ScanOptions{})
+	reader, err := client.Read(ctx, c.Log, quorate.ReadOptions{})
 	if err != nil {
 		return nil, err
 	}
-	found := []string{}
-	for row, err := range scanner.All(ctx) {
-		if err != nil {
-			return nil, err
-		}
-		found = append(found, string(row.Value))
+	read, err := values(reader.All(ctx), -1)
+	return read["records"], err
+}
+
+// Sets the retention by the topic's name, and returns that of each partition.
+func retain(ctx context.Context, client *quorate.Client, c command) (answer, error) {
+	retention := quorate.Retention{MaxAge: time.Duration(c.MaxAgeMS) * time.Millisecond}
+	if _, err := client.SetRetention(ctx, c.Log, retention, quorate.ChangeOptions{}); err != nil {
+		return nil, err
 	}
-	return found, nil
+	topic, err := client.DescribeTopic(ctx, c.Log)
+	ages := []int64{}
+	for _, partition := range topic.Partitions {
+		ages = append(ages, partition.Retention.MaxAge.Milliseconds())
+	}
+	return answer{"max_age_ms": ages}, err
 }

@@ -29,6 +29,7 @@ pub enum Command {
     Send {
         log: String,
         records: Vec<String>,
+        writer_epoch: Option<u64>,
     },
     Join {
         log: String,
@@ -52,7 +53,9 @@ pub async fn run(client: &Client, command: Command) -> Result<Value> {
         Command::Whole(command) => {
             return whole_topics::run(client, *command).await.map_err(TopicError::into_error);
         }
-        Command::Send { log, records } => return send(client, &log, records).await,
+        Command::Send { log, records, writer_epoch } => {
+            return send(client, &log, records, writer_epoch).await;
+        }
         Command::Join { log, cursor, lease_ms, partitions } => {
             if member.is_none() {
                 let lease = Duration::from_millis(lease_ms);
@@ -87,8 +90,16 @@ async fn create(
 }
 
 /// Sends each record with the text before its colon as the key, without waiting for each answer.
-pub async fn send(client: &Client, topic: &str, records: Vec<String>) -> Result<Value> {
-    let producer = client.topic_producer(topic).await?;
+pub async fn send(
+    client: &Client,
+    topic: &str,
+    records: Vec<String>,
+    writer_epoch: Option<u64>,
+) -> Result<Value> {
+    let mut producer = client.topic_producer(topic).await?;
+    if let Some(epoch) = writer_epoch {
+        producer = producer.writer_epoch(epoch);
+    }
     let mut all = Vec::new();
     for value in records {
         let key = value.split(':').next().unwrap_or_default().to_owned();

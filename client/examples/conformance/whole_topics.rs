@@ -3,10 +3,11 @@
 use std::{
     collections::BTreeMap,
     sync::atomic::{AtomicUsize, Ordering},
+    time::Duration,
 };
 
 use quorate_client::{
-    Client, Consistency, CursorQuery, Notice, ReadBatch, Result, TailEvent,
+    Client, Consistency, CursorQuery, Notice, ReadBatch, Result, Retention, TailEvent,
     table::{Expect, Table},
     topic::{Rewind, TopicError},
 };
@@ -39,7 +40,7 @@ pub struct Command {
     target: String,
     since_ms: Option<u64>,
     by: String,
-    with: String,
+    max_age_ms: u64,
 }
 
 impl Command {
@@ -61,6 +62,11 @@ pub async fn run(client: &Client, command: Command) -> Result<Value, TopicError>
             topics.grow(name, command.partitions.unwrap_or(0)).await?;
             json!({})
         }
+        "delete" if command.by == "log" => {
+            client.delete_log(name, None).await?;
+            json!({})
+        }
+        "retain" => retain(client, &command).await?,
         "delete" => {
             topics.delete(name).await?;
             json!({})
@@ -169,7 +175,7 @@ async fn tail(client: &Client, mut command: Command) -> Result<Value, TopicError
         records.extend(shown(next.partition, &batch)?);
         if let Some(count) = command.partitions.take() {
             client.topics().grow(&command.log, count).await?;
-            crate::topics::send(client, &command.log, command.records.clone()).await?;
+            crate::topics::send(client, &command.log, command.records.clone(), None).await?;
         }
     }
     records.truncate(command.count);
@@ -177,6 +183,11 @@ async fn tail(client: &Client, mut command: Command) -> Result<Value, TopicError
 }
 
 async fn cursors(client: &Client, command: &Command) -> Result<Value> {
+    if command.by == "log" {
+        let cursors = client.cursors(&command.log).await?;
+        let cursors = cursors.iter().map(|one| json!([command.log, one.name, one.behind_records]));
+        return Ok(json!({"cursors": cursors.collect::<Value>()}));
+    }
     let mut query = match command.by.as_str() {
         "topic" => CursorQuery::default().topic(&command.log),
         _ => CursorQuery::default().log_prefix(&command.log),
@@ -199,18 +210,28 @@ async fn cursors(client: &Client, command: &Command) -> Result<Value> {
     }
 }
 
-/// Makes a call that means partition 0 twice, and counts the warnings.
+/// Sets the retention by the topic's name, and returns that of each partition.
+async fn retain(client: &Client, command: &Command) -> Result<Value, TopicError> {
+    let max_age = Some(Duration::from_millis(command.max_age_ms));
+    let retention = Retention { max_age, ..Retention::default() };
+    client.set_retention(&command.log, Some(&retention), None).await?;
+    let topic = client.topics().find(&command.log).await?;
+    let mut ages = Vec::new();
+    for index in 0..topic.partitions {
+        let name = topic.log_name(index);
+        let (log, _) = client.describe_log(&name, &Consistency::linearizable()).await?;
+        ages.push(log.retention.and_then(|retention| retention.max_age_ms));
+    }
+    Ok(json!({"max_age_ms": ages}))
+}
+
+/// Reads one log twice, and counts the warnings.
 async fn released(client: &Client, command: &Command) -> Result<Value> {
     let earlier_warnings = WARNINGS.load(Ordering::Relaxed);
     let mut values: Vec<String> = Vec::new();
     for _ in 0..2 {
-        values = if command.with == "scan" {
-            let rows = client.table(&command.log).scan().open().await?.collect().await?;
-            rows.iter().map(|row| text(&row.value)).collect()
-        } else {
-            let records = client.read(&command.log).open().await?.collect().await?;
-            records.iter().map(|read| text(&read.record.value)).collect()
-        };
+        let records = client.read(&command.log).open().await?.collect().await?;
+        values = records.iter().map(|read| text(&read.record.value)).collect();
     }
     Ok(json!({"values": values, "warnings": WARNINGS.load(Ordering::Relaxed) - earlier_warnings}))
 }

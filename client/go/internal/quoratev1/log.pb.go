@@ -1434,6 +1434,8 @@ type AppendConditions struct {
 	// The caller means the whole topic of this name. If the log is partition 0 of several, the append is refused with
 	// INVALID and the reason PARTITIONED.
 	SolePartition bool `protobuf:"varint,7,opt,name=sole_partition,json=solePartition,proto3" json:"sole_partition,omitempty"`
+	// Like `sole_partition`, but only if the partition matters: a record has a key, or there is an expected offset.
+	MeansTopic    bool `protobuf:"varint,8,opt,name=means_topic,json=meansTopic,proto3" json:"means_topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1513,6 +1515,13 @@ func (x *AppendConditions) GetKeys() []*KeyCondition {
 func (x *AppendConditions) GetSolePartition() bool {
 	if x != nil {
 		return x.SolePartition
+	}
+	return false
+}
+
+func (x *AppendConditions) GetMeansTopic() bool {
+	if x != nil {
+		return x.MeansTopic
 	}
 	return false
 }
@@ -3484,7 +3493,9 @@ type TrimLogRequest struct {
 	// The new first offset. At most the log's next offset.
 	BeforeOffset uint64 `protobuf:"varint,2,opt,name=before_offset,json=beforeOffset,proto3" json:"before_offset,omitempty"`
 	// Trim the log only if this is its incarnation. Otherwise LOG_RECREATED.
-	Incarnation   *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// A topic's name means only the log of its partition 0.
+	SingleLog     bool `protobuf:"varint,4,opt,name=single_log,json=singleLog,proto3" json:"single_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3538,6 +3549,13 @@ func (x *TrimLogRequest) GetIncarnation() uint64 {
 		return *x.Incarnation
 	}
 	return 0
+}
+
+func (x *TrimLogRequest) GetSingleLog() bool {
+	if x != nil {
+		return x.SingleLog
+	}
+	return false
 }
 
 type TrimLogResponse struct {
@@ -3606,7 +3624,9 @@ type DeleteLogRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// Delete the log only if this is its incarnation. Otherwise LOG_RECREATED.
-	Incarnation   *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	Incarnation *uint64 `protobuf:"varint,2,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// A topic's name means only the log of its partition 0.
+	SingleLog     bool `protobuf:"varint,3,opt,name=single_log,json=singleLog,proto3" json:"single_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3653,6 +3673,13 @@ func (x *DeleteLogRequest) GetIncarnation() uint64 {
 		return *x.Incarnation
 	}
 	return 0
+}
+
+func (x *DeleteLogRequest) GetSingleLog() bool {
+	if x != nil {
+		return x.SingleLog
+	}
+	return false
 }
 
 type DeleteLogResponse struct {
@@ -4238,11 +4265,13 @@ type SetRetentionRequest struct {
 	Retention *Retention `protobuf:"bytes,2,opt,name=retention,proto3" json:"retention,omitempty"`
 	// Change the log only if this is its incarnation. Otherwise LOG_RECREATED.
 	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
-	// Change nothing, and only report what would be trimmed.
+	// Change nothing, and only report what would be trimmed. In a topic, it needs `single_log`.
 	DryRun bool `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	// The limits to remove. Send it even if it is empty. Without it, a request that sets no limit removes all of them, and
 	// one that states `on_full` is taken for a whole retention: it is refused with INVALID if the log has other limits.
-	Unset         *UnsetLimits `protobuf:"bytes,5,opt,name=unset,proto3" json:"unset,omitempty"`
+	Unset *UnsetLimits `protobuf:"bytes,5,opt,name=unset,proto3" json:"unset,omitempty"`
+	// A topic's name means only the log of its partition 0.
+	SingleLog     bool `protobuf:"varint,6,opt,name=single_log,json=singleLog,proto3" json:"single_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4310,6 +4339,13 @@ func (x *SetRetentionRequest) GetUnset() *UnsetLimits {
 		return x.Unset
 	}
 	return nil
+}
+
+func (x *SetRetentionRequest) GetSingleLog() bool {
+	if x != nil {
+		return x.SingleLog
+	}
+	return false
 }
 
 type SetRetentionResponse struct {
@@ -6451,7 +6487,10 @@ type SetCursorRequest struct {
 	Hold *CursorHold `protobuf:"bytes,6,opt,name=hold,proto3" json:"hold,omitempty"`
 	// The limits to remove from the hold. Send it with every hold, even if it is empty. Without it, a hold that leaves out
 	// one of the cursor's limits is refused with INVALID.
-	Unset         *UnsetLimits `protobuf:"bytes,7,opt,name=unset,proto3" json:"unset,omitempty"`
+	Unset *UnsetLimits `protobuf:"bytes,7,opt,name=unset,proto3" json:"unset,omitempty"`
+	// A topic's name means all its partitions. The answer describes partition 0, and a move to an offset is refused with the
+	// reason PARTITIONED.
+	MeansTopic    bool `protobuf:"varint,8,opt,name=means_topic,json=meansTopic,proto3" json:"means_topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6535,6 +6574,13 @@ func (x *SetCursorRequest) GetUnset() *UnsetLimits {
 	return nil
 }
 
+func (x *SetCursorRequest) GetMeansTopic() bool {
+	if x != nil {
+		return x.MeansTopic
+	}
+	return false
+}
+
 type SetCursorResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Cursor *CursorInfo            `protobuf:"bytes,1,opt,name=cursor,proto3" json:"cursor,omitempty"`
@@ -6597,10 +6643,12 @@ func (x *SetCursorResponse) GetStamp() *Stamp {
 }
 
 type DeleteCursorRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Log           string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
-	Cursor        string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	Incarnation   *uint64                `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Log         string                 `protobuf:"bytes,1,opt,name=log,proto3" json:"log,omitempty"`
+	Cursor      string                 `protobuf:"bytes,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
+	Incarnation *uint64                `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// A topic's name means all its partitions.
+	MeansTopic    bool `protobuf:"varint,4,opt,name=means_topic,json=meansTopic,proto3" json:"means_topic,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6654,6 +6702,13 @@ func (x *DeleteCursorRequest) GetIncarnation() uint64 {
 		return *x.Incarnation
 	}
 	return 0
+}
+
+func (x *DeleteCursorRequest) GetMeansTopic() bool {
+	if x != nil {
+		return x.MeansTopic
+	}
+	return false
 }
 
 type DeleteCursorResponse struct {
@@ -8900,8 +8955,8 @@ type TableLimits struct {
 	// Deletions are remembered for this long after they were trimmed, for ScanTableRequest.from_offset. Absent: one day.
 	KeepDeletionsMs *uint64 `protobuf:"varint,2,opt,name=keep_deletions_ms,json=keepDeletionsMs,proto3,oneof" json:"keep_deletions_ms,omitempty"`
 	// Rows without Record.ttl_ms expire at this age, including those that were written before it was set. 0: none.
-	// Absent: none. A longer time brings back no row that has expired, unless the table's expiry is off: the change deletes
-	// such rows, or is refused with CONFLICT until they are deleted.
+	// Absent: none. A longer time brings back no row that has expired, unless the request has `revive`: the change
+	// deletes such rows, or is refused with CONFLICT until they are deleted.
 	DefaultTtlMs *uint64 `protobuf:"varint,3,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
 	// Absent: CLEANUP_POLICY_COMPACT. SetTableLimits ignores it, and has a field of its own.
 	Cleanup *Cleanup `protobuf:"bytes,4,opt,name=cleanup,proto3" json:"cleanup,omitempty"`
@@ -9883,7 +9938,12 @@ type SetTableLimitsRequest struct {
 	Expiry *bool `protobuf:"varint,5,opt,name=expiry,proto3,oneof" json:"expiry,omitempty"`
 	// The limits to remove. Send it even if it is empty, except with `cleanup` or `expiry`. Without it, a request that
 	// leaves out the table's `max_bytes` or its own `keep_deletions_ms` is refused with INVALID.
-	Unset         *UnsetLimits `protobuf:"bytes,6,opt,name=unset,proto3" json:"unset,omitempty"`
+	Unset *UnsetLimits `protobuf:"bytes,6,opt,name=unset,proto3" json:"unset,omitempty"`
+	// A topic's name means only the log of its partition 0.
+	SingleLog bool `protobuf:"varint,7,opt,name=single_log,json=singleLog,proto3" json:"single_log,omitempty"`
+	// A longer default time to live brings back the rows that have expired and are not deleted yet. Followers and caches
+	// that are running don't notice those rows.
+	Revive        bool `protobuf:"varint,8,opt,name=revive,proto3" json:"revive,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9958,6 +10018,20 @@ func (x *SetTableLimitsRequest) GetUnset() *UnsetLimits {
 		return x.Unset
 	}
 	return nil
+}
+
+func (x *SetTableLimitsRequest) GetSingleLog() bool {
+	if x != nil {
+		return x.SingleLog
+	}
+	return false
+}
+
+func (x *SetTableLimitsRequest) GetRevive() bool {
+	if x != nil {
+		return x.Revive
+	}
+	return false
 }
 
 type SetTableLimitsResponse struct {
@@ -10292,7 +10366,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x0eRecordSequence\x12\x14\n" +
 	"\x05epoch\x18\x01 \x01(\rR\x05epoch\x12\x1d\n" +
 	"\n" +
-	"may_resume\x18\x02 \x01(\bR\tmayResume\"\xf3\x02\n" +
+	"may_resume\x18\x02 \x01(\bR\tmayResume\"\x94\x03\n" +
 	"\x10AppendConditions\x12,\n" +
 	"\x0fexpected_offset\x18\x01 \x01(\x04H\x00R\x0eexpectedOffset\x88\x01\x01\x12&\n" +
 	"\fwriter_epoch\x18\x02 \x01(\x04H\x01R\vwriterEpoch\x88\x01\x01\x125\n" +
@@ -10300,7 +10374,9 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04H\x03R\vincarnation\x88\x01\x01\x12\x14\n" +
 	"\x05table\x18\x05 \x01(\bR\x05table\x12,\n" +
 	"\x04keys\x18\x06 \x03(\v2\x18.quorate.v1.KeyConditionR\x04keys\x12%\n" +
-	"\x0esole_partition\x18\a \x01(\bR\rsolePartitionB\x12\n" +
+	"\x0esole_partition\x18\a \x01(\bR\rsolePartition\x12\x1f\n" +
+	"\vmeans_topic\x18\b \x01(\bR\n" +
+	"meansTopicB\x12\n" +
 	"\x10_expected_offsetB\x0f\n" +
 	"\r_writer_epochB\v\n" +
 	"\t_producerB\x0e\n" +
@@ -10484,19 +10560,23 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x0emissing_groups\x18\x04 \x03(\rR\rmissingGroups\x12\x16\n" +
 	"\x06groups\x18\x05 \x01(\rR\x06groups\x12\x16\n" +
 	"\x06splits\x18\x06 \x01(\rR\x06splits\x12\x12\n" +
-	"\x04heir\x18\a \x01(\rR\x04heir\"\x80\x01\n" +
+	"\x04heir\x18\a \x01(\rR\x04heir\"\x9f\x01\n" +
 	"\x0eTrimLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
 	"\rbefore_offset\x18\x02 \x01(\x04R\fbeforeOffset\x12%\n" +
-	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"single_log\x18\x04 \x01(\bR\tsingleLogB\x0e\n" +
 	"\f_incarnation\"y\n" +
 	"\x0fTrimLogResponse\x12!\n" +
 	"\fstart_offset\x18\x01 \x01(\x04R\vstartOffset\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"]\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"|\n" +
 	"\x10DeleteLogRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
-	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\vincarnation\x18\x02 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"single_log\x18\x03 \x01(\bR\tsingleLogB\x0e\n" +
 	"\f_incarnation\"X\n" +
 	"\x11DeleteLogResponse\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\fR\bposition\x12'\n" +
@@ -10547,13 +10627,15 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x15SetAttributesResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xdd\x01\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xfc\x01\n" +
 	"\x13SetRetentionRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x123\n" +
 	"\tretention\x18\x02 \x01(\v2\x15.quorate.v1.RetentionR\tretention\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x17\n" +
 	"\adry_run\x18\x04 \x01(\bR\x06dryRun\x12-\n" +
-	"\x05unset\x18\x05 \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unsetB\x0e\n" +
+	"\x05unset\x18\x05 \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unset\x12\x1d\n" +
+	"\n" +
+	"single_log\x18\x06 \x01(\bR\tsingleLogB\x0e\n" +
 	"\f_incarnation\"\x89\x02\n" +
 	"\x14SetRetentionResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12*\n" +
@@ -10754,7 +10836,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"max_age_ms\x18\x02 \x01(\x04H\x01R\bmaxAgeMs\x88\x01\x01B\f\n" +
 	"\n" +
 	"_max_bytesB\r\n" +
-	"\v_max_age_ms\"\xa3\x02\n" +
+	"\v_max_age_ms\"\xc4\x02\n" +
 	"\x10SetCursorRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
@@ -10762,16 +10844,20 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x04mode\x18\x04 \x01(\x0e2\x16.quorate.v1.CursorModeR\x04mode\x12'\n" +
 	"\x02to\x18\x05 \x01(\v2\x17.quorate.v1.CursorPlaceR\x02to\x12*\n" +
 	"\x04hold\x18\x06 \x01(\v2\x16.quorate.v1.CursorHoldR\x04hold\x12-\n" +
-	"\x05unset\x18\a \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unsetB\x0e\n" +
+	"\x05unset\x18\a \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unset\x12\x1f\n" +
+	"\vmeans_topic\x18\b \x01(\bR\n" +
+	"meansTopicB\x0e\n" +
 	"\f_incarnation\"\x88\x01\n" +
 	"\x11SetCursorResponse\x12.\n" +
 	"\x06cursor\x18\x01 \x01(\v2\x16.quorate.v1.CursorInfoR\x06cursor\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"v\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\x97\x01\n" +
 	"\x13DeleteCursorRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06cursor\x18\x02 \x01(\tR\x06cursor\x12%\n" +
-	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1f\n" +
+	"\vmeans_topic\x18\x04 \x01(\bR\n" +
+	"meansTopicB\x0e\n" +
 	"\f_incarnation\"u\n" +
 	"\x14DeleteCursorResponse\x12\x18\n" +
 	"\aexisted\x18\x01 \x01(\bR\aexisted\x12\x1a\n" +
@@ -11057,14 +11143,17 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\vincarnation\x18\x04 \x01(\x04R\vincarnation\x12\x1a\n" +
 	"\bposition\x18\x05 \x01(\fR\bposition\x12'\n" +
 	"\x05stamp\x18\x06 \x01(\v2\x11.quorate.v1.StampR\x05stampB\v\n" +
-	"\t_next_key\"\x9f\x02\n" +
+	"\t_next_key\"\xd6\x02\n" +
 	"\x15SetTableLimitsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x06limits\x18\x02 \x01(\v2\x17.quorate.v1.TableLimitsR\x06limits\x12%\n" +
 	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x123\n" +
 	"\acleanup\x18\x04 \x01(\v2\x19.quorate.v1.CleanupChangeR\acleanup\x12\x1b\n" +
 	"\x06expiry\x18\x05 \x01(\bH\x01R\x06expiry\x88\x01\x01\x12-\n" +
-	"\x05unset\x18\x06 \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unsetB\x0e\n" +
+	"\x05unset\x18\x06 \x01(\v2\x17.quorate.v1.UnsetLimitsR\x05unset\x12\x1d\n" +
+	"\n" +
+	"single_log\x18\a \x01(\bR\tsingleLog\x12\x16\n" +
+	"\x06revive\x18\b \x01(\bR\x06reviveB\x0e\n" +
 	"\f_incarnationB\t\n" +
 	"\a_expiry\"\x84\x01\n" +
 	"\x16SetTableLimitsResponse\x12%\n" +

@@ -92,13 +92,19 @@ type LogServiceClient interface {
 	// Lists logs by name, one page at a time.
 	ListLogs(ctx context.Context, in *ListLogsRequest, opts ...grpc.CallOption) (*ListLogsResponse, error)
 	// Removes all records below `before_offset` and frees their space. The other records keep their
-	// offsets.
+	// offsets. An offset belongs to one partition, so the name of a topic with several is refused with the reason
+	// PARTITIONED.
 	TrimLog(ctx context.Context, in *TrimLogRequest, opts ...grpc.CallOption) (*TrimLogResponse, error)
 	// Deletes a log with all its records. A log created later under the same name is a new log, with
 	// another incarnation.
+	//
+	// DeleteLog, Fence, SetReadLevel, SetRetention, SetTableLimits and SetArchiveReads cover all partitions if the name is
+	// a topic's. They need their permission on each, and `view` or `append`; DeleteLog also needs `configure`. Their
+	// answers describe partition 0. If one fails with the effect UNKNOWN, only some partitions may have changed: repeat it.
 	DeleteLog(ctx context.Context, in *DeleteLogRequest, opts ...grpc.CallOption) (*DeleteLogResponse, error)
 	// Raises a log's writer epoch. From then on, appends with a lower epoch or without one are refused,
-	// so that earlier writers can't append any more.
+	// so that earlier writers can't append any more. All partitions of a topic get the same epoch, and so do those that
+	// are added. It is refused while scheduled records wait for the log.
 	Fence(ctx context.Context, in *FenceRequest, opts ...grpc.CallOption) (*FenceResponse, error)
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
@@ -529,13 +535,19 @@ type LogServiceServer interface {
 	// Lists logs by name, one page at a time.
 	ListLogs(context.Context, *ListLogsRequest) (*ListLogsResponse, error)
 	// Removes all records below `before_offset` and frees their space. The other records keep their
-	// offsets.
+	// offsets. An offset belongs to one partition, so the name of a topic with several is refused with the reason
+	// PARTITIONED.
 	TrimLog(context.Context, *TrimLogRequest) (*TrimLogResponse, error)
 	// Deletes a log with all its records. A log created later under the same name is a new log, with
 	// another incarnation.
+	//
+	// DeleteLog, Fence, SetReadLevel, SetRetention, SetTableLimits and SetArchiveReads cover all partitions if the name is
+	// a topic's. They need their permission on each, and `view` or `append`; DeleteLog also needs `configure`. Their
+	// answers describe partition 0. If one fails with the effect UNKNOWN, only some partitions may have changed: repeat it.
 	DeleteLog(context.Context, *DeleteLogRequest) (*DeleteLogResponse, error)
 	// Raises a log's writer epoch. From then on, appends with a lower epoch or without one are refused,
-	// so that earlier writers can't append any more.
+	// so that earlier writers can't append any more. All partitions of a topic get the same epoch, and so do those that
+	// are added. It is refused while scheduled records wait for the log.
 	Fence(context.Context, *FenceRequest) (*FenceResponse, error)
 	// Sets the consistency level for reads that don't name one. Each replica uses the new level from the
 	// moment it applies the change.
