@@ -43,7 +43,8 @@ fn row(method: &MethodDescriptorProto, path: &str) -> String {
         Some(IdempotencyLevel::Idempotent) => "Idempotent",
         Some(IdempotencyLevel::IdempotencyUnknown) | None => "Unknown",
     };
-    let (request, answer) = (method.input_type(), method.output_type());
+    let request = method.input_type();
+    let answer = method.output_type();
     format!(
         "{}({}) -> {}({}), {form}, {idempotency}, {path:?};\n",
         method.name(),

@@ -13,7 +13,7 @@ import (
 // concurrent callers, at least one sees both rows. All callers must agree on which is the latest, so the order is that
 // of client/src/schedule/replace.rs.
 
-// The order of the rows of one id.
+// The order of the rows of one id. As in a scan, the lowest partition wins a tie.
 type rowVersion struct {
 	time      time.Time
 	partition int
@@ -22,7 +22,7 @@ type rowVersion struct {
 
 func (v rowVersion) compare(other rowVersion) int {
 	return cmp.Or(
-		v.time.Compare(other.time), cmp.Compare(v.partition, other.partition), cmp.Compare(v.offset, other.offset),
+		v.time.Compare(other.time), cmp.Compare(other.partition, v.partition), cmp.Compare(v.offset, other.offset),
 	)
 }
 

@@ -229,7 +229,7 @@ impl Client {
         copies: &'a AtomicU32,
     ) -> BoxFuture<'a, Result<(Appended, Receipt)>> {
         Box::pin(async move {
-            let part = batch.into_part(log, options.to_wire());
+            let part = batch.into_part(log, self.conditions(options));
             let ack = self.acknowledgement().to_wire();
             let request = wire::AppendRequest { part: Some(part), ack, receipt, timeout_ms: 0 };
             let call = append_call("Append", log, options.producer.is_some());
@@ -277,7 +277,8 @@ impl Client {
         acknowledgements: Vec<wire::Acknowledgement>,
         receipt: bool,
     ) -> Result<(Vec<Appended>, Receipt)> {
-        let encode = |part: AppendPart| part.batch.into_part(&part.log, part.options.to_wire());
+        let encode =
+            |part: AppendPart| part.batch.into_part(&part.log, self.conditions(&part.options));
         let parts = parts.into_iter().map(encode).collect();
         self.append_parts(parts, acknowledgements, receipt, &AtomicU32::new(0)).await
     }

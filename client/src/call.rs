@@ -100,8 +100,12 @@ type AnyAttempt<'a> = dyn Fn(Arc<dyn Transport>, Endpoint, Duration) -> BoxFutur
     + 'a;
 
 impl Client {
-    /// Sends a request to the leader of `log`.
-    pub(crate) async fn call_leader<Q: Unary>(
+    /// Sends a request of the API to the leader of `log`, and returns the answer and its sender. It retries as far as the
+    /// schema says that is safe.
+    ///
+    /// # Errors
+    /// The node's refusal, or no answer in time.
+    pub async fn call_leader<Q: Unary>(
         &self,
         log: &str,
         request: &Q,

@@ -169,14 +169,16 @@ impl Client {
         self.has_breaker && self.pinned.is_none()
     }
 
-    /// Returns a clone for which a topic's name means only the log of partition 0. Its tables don't search other
-    /// partitions for a key, and its calls give no [notices](crate::Notice) about what they leave out.
+    /// Returns a clone for which a topic's name means only the log of partition 0. Without it, a call covers all
+    /// partitions, or is refused with [`ErrorReason::Partitioned`](crate::ErrorReason::Partitioned).
     #[must_use]
     pub fn single_logs(&self) -> Self {
         Self { names_single_logs: true, ..self.clone() }
     }
 
-    pub(crate) fn names_single_logs(&self) -> bool {
+    /// Returns whether it comes from [`Self::single_logs`].
+    #[must_use]
+    pub fn names_single_logs(&self) -> bool {
         self.names_single_logs
     }
 

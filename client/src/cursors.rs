@@ -324,7 +324,16 @@ impl Client {
             to_offset: span.to_offset,
             deliveries: span.deliveries,
         });
-        self.note_omissions(log, "consume", answer.partitions, answer.skips_compacted);
+        if answer.partitions > 1 && quorate_proto::reserved::is_consumer(cursor) {
+            self.note(
+                log,
+                "consume",
+                crate::NoticeKind::OnePartition { partitions: answer.partitions },
+            );
+        }
+        if answer.skips_compacted {
+            self.note(log, "consume", crate::NoticeKind::SkipsCompacted);
+        }
         let notes = ClaimNotes {
             is_full: answer.full,
             partitions: answer.partitions,

@@ -238,7 +238,9 @@ impl Client {
             claim.log, claim.incarnation, claim.cursor, claim.claim, letter.offset
         );
         let part = letter.part(claim, batch, &step).map_err(|error| letter.explain(error))?;
-        let moved = self.append_step(vec![part], vec![letter.acknowledgement(claim)], false).await;
+        let client = self.single_logs();
+        let moved =
+            client.append_step(vec![part], vec![letter.acknowledgement(claim)], false).await;
         moved.map(drop).map_err(|error| letter.explain(error))
     }
 
@@ -260,7 +262,8 @@ impl Client {
             let incarnation = claim.incarnation.unwrap_or(0);
             let origin = format!("{} {incarnation} {} {}", claim.log, claim.cursor, letter.offset);
             let part = letter.part(claim, batch, &origin)?;
-            let appended = self.append_with(&part.log, part.batch, &part.options).await;
+            let appended =
+                self.single_logs().append_with(&part.log, part.batch, &part.options).await;
             // An earlier worker's copy has another number of attempts, or another error.
             if let Err(error) = appended
                 && error.kind() != ErrorKind::SequenceReused

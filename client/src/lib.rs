@@ -166,6 +166,7 @@ pub mod topic;
 mod transport;
 mod trunk;
 mod waiting;
+mod whole;
 
 pub use access::{
     AccessRule, AccessToken, CallerRules, CertificateRevocation, ChangeAccessRequest,

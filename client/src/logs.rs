@@ -280,7 +280,12 @@ impl Client {
         before_offset: u64,
         incarnation: Option<u64>,
     ) -> Result<Trimmed> {
-        let request = wire::TrimLogRequest { name: name.to_owned(), before_offset, incarnation };
+        let request = wire::TrimLogRequest {
+            name: name.to_owned(),
+            before_offset,
+            incarnation,
+            single_log: self.names_single_logs(),
+        };
         let (answer, endpoint) = self.call_leader(name, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         Ok(Trimmed {
@@ -289,7 +294,7 @@ impl Client {
         })
     }
 
-    /// Deletes a log with all its records.
+    /// Deletes a log with all its records, or a topic with all its partitions.
     ///
     /// If `incarnation` is given, only that incarnation of the log is deleted. The call is not
     /// retried after a lost answer, because it could delete a log that was created in the meantime.
@@ -298,7 +303,11 @@ impl Client {
     /// - [`LogNotFound`](crate::ErrorKind::LogNotFound)
     /// - [`LogRecreated`](crate::ErrorKind::LogRecreated) if the log has another incarnation
     pub async fn delete_log(&self, name: &str, incarnation: Option<u64>) -> Result<Position> {
-        let request = wire::DeleteLogRequest { name: name.to_owned(), incarnation };
+        let request = wire::DeleteLogRequest {
+            name: name.to_owned(),
+            incarnation,
+            single_log: self.names_single_logs(),
+        };
         let call = Call::write("DeleteLog", name, Safety::Once);
         let (answer, endpoint) = self.send(call, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
@@ -309,6 +318,10 @@ impl Client {
     /// sure that a log has one writer at a time: the new writer fences the log, then appends with
     /// the returned epoch
     /// ([`ProducerBuilder::writer_epoch`](crate::ProducerBuilder::writer_epoch)).
+    ///
+    /// All partitions of a topic get the same epoch, for
+    /// [`TopicProducer::writer_epoch`](crate::topic::TopicProducer::writer_epoch). The rest of the answer describes
+    /// partition 0.
     ///
     /// The new epoch is at least `min_epoch`, and higher than any before. If `incarnation` is
     /// given, only that incarnation of the log is fenced. After a lost answer the call is retried,

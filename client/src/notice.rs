@@ -19,7 +19,7 @@ const MAX_REMEMBERED: usize = 16_384;
 pub struct Notice {
     /// The log that the call has named.
     pub log: String,
-    /// `read`, `tail`, `scan`, `consume`, `cursors`, `get` or `put`. Followers and caches begin with a scan.
+    /// `read`, `tail`, `consume`, `get` or `put`.
     pub call: &'static str,
     /// What was left out.
     pub kind: NoticeKind,
@@ -29,7 +29,7 @@ pub struct Notice {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum NoticeKind {
-    /// The log is partition 0 of a topic, and the call covers none of the others.
+    /// A worker's log is partition 0 of a topic, and it gets no records of the others.
     OnePartition {
         /// The topic's number of partitions.
         partitions: u32,
@@ -48,7 +48,6 @@ impl fmt::Display for Notice {
         let Self { log, call, kind } = self;
         let instead = match *call {
             "consume" => "Client::consume_topic".to_owned(),
-            "cursors" => "Client::list_cursors".to_owned(),
             _ => format!("Topics::{call}"),
         };
         match kind {
@@ -109,21 +108,9 @@ impl Notices {
 
 impl Client {
     /// Warns about what a node's answer for one log leaves out, unless the program means only that log.
-    pub(crate) fn note_omissions(
-        &self,
-        log: &str,
-        call: &'static str,
-        partitions: u32,
-        skips_compacted: bool,
-    ) {
-        if self.names_single_logs() {
-            return;
-        }
-        if partitions > 1 {
-            self.shared.notices.give(log, call, NoticeKind::OnePartition { partitions });
-        }
-        if skips_compacted {
-            self.shared.notices.give(log, call, NoticeKind::SkipsCompacted);
+    pub(crate) fn note(&self, log: &str, call: &'static str, kind: NoticeKind) {
+        if !self.names_single_logs() {
+            self.shared.notices.give(log, call, kind);
         }
     }
 

@@ -41,8 +41,8 @@ pub struct Read {
 }
 
 impl Client {
-    /// Reads the records that a log has now. To follow a log, use [`Client::tail`]. For all partitions of a topic,
-    /// use [`Topics::read`](crate::topic::Topics::read).
+    /// Reads the records that a log has now. To follow a log, use [`Client::tail`]. A topic with several partitions is
+    /// refused: use [`Topics::read`](crate::topic::Topics::read).
     ///
     /// ```no_run
     /// # use quorate_client::Client;
@@ -188,7 +188,10 @@ impl Read {
             }
         };
         reading.answered(&header);
-        self.client.note_omissions(&self.log, "read", header.partitions, header.skips_compacted);
+        self.client.check_whole(&self.log, &header, "read")?;
+        if header.skips_compacted {
+            self.client.note(&self.log, "read", crate::NoticeKind::SkipsCompacted);
+        }
         let readable = readable(&header, self.compacted);
         let start = self.start.resolve(&readable, readable.start);
         let end = self.to_offset.unwrap_or(u64::MAX).min(header.next_offset);

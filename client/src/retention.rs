@@ -175,7 +175,8 @@ impl Client {
         self.change_retention(name, &change, incarnation).await
     }
 
-    /// Sets and removes the named limits of a log in one step, and keeps its others.
+    /// Sets and removes the named limits of a log in one step, and keeps its others. In a topic, it changes every
+    /// partition, and the answer describes partition 0.
     ///
     /// If `incarnation` is given, only that incarnation of the log is changed.
     ///
@@ -227,6 +228,7 @@ impl Client {
             unset: Some(unset_to_wire(&change.unset)),
             incarnation,
             dry_run,
+            single_log: self.names_single_logs(),
         };
         let (answer, endpoint) = self.call_leader(&request.name, &request).await?;
         self.confirm(&request.name, &endpoint, answer.stamp.as_ref());

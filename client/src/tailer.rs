@@ -9,6 +9,7 @@ use quorate_proto::v1::{self as wire, ReadHeader, ReadResponse};
 pub use self::builder::Tail;
 use crate::{
     bookmark::Bookmark,
+    client::Client,
     consistency::Consistency,
     errors::{Error, Result},
     feed::{Feed, StreamRequest},
@@ -73,6 +74,7 @@ pub enum TailEvent {
 /// [`Tail::from_offset`].
 pub struct Tailer {
     feed: Feed,
+    client: Client,
     progress: ReadProgress,
     request: wire::TailRequest,
     shared: bool,
@@ -216,6 +218,9 @@ impl Tailer {
                     None => return Err(error),
                 },
                 Ok(Some(message)) => {
+                    if let Some(header) = &message.header {
+                        self.client.check_whole(&self.request.log, header, "tail")?;
+                    }
                     self.note(&message);
                     self.receive(message)?;
                 }

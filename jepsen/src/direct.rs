@@ -185,7 +185,7 @@ impl Direct {
         only: Option<Incarnation>,
     ) -> Result<Answer, Failure> {
         let incarnation = only.map(|only| only.0);
-        let message = DeleteLogRequest { name: log.to_owned(), incarnation };
+        let message = DeleteLogRequest { name: log.to_owned(), incarnation, single_log: false };
         match self.client().delete_log(self.request(message)).await {
             Ok(answer) => Ok(Answer::Deleted { stamp: answer.into_inner().stamp.map(stamp_of) }),
             Err(status) => Err(self.failed(&status)),

@@ -43,6 +43,7 @@ fn fill(store: &Store, recent: &TailCache) {
         retention: None,
         table: None,
         attributes: None,
+        writer_epoch: None,
     });
     let bytes = encode([RecordRef { value: &[7; 128], ..RecordRef::default() }]);
     let batch = Batch::validate(bytes, None).expect("a valid batch");

@@ -114,6 +114,7 @@ fn apply(c: &mut Criterion) {
                 retention: None,
                 table: None,
                 attributes: None,
+                writer_epoch: None,
             });
             memory.apply(&[item(1, pack(&[create]))]).expect("sound");
             // Some history, so that there are rows to read.

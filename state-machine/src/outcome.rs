@@ -497,13 +497,14 @@ pub enum Refused {
     /// A whole retention lacks a limit that the log has.
     #[error(
         "the change of log {0:?} leaves out a limit that is set. To keep the limit, repeat it. To \
-         remove it, name it in `unset`, or with an SDK or a command of release 0.11.0 or later"
+         remove it, name it in `unset`"
     )]
     LimitLeftOut(LogName),
     /// A longer default time to live would make rows readable again that have expired.
     #[error(
         "table {0:?} has expired rows that are not deleted yet, and this change would bring them \
-         back. Repeat it when they are deleted. To bring them back, turn the table's expiry off first"
+         back. Repeat it when they are deleted, which needs the table's expiry on. To bring them back, \
+         use `quorate log table-limits` with --revive"
     )]
     RevivesRows(LogName),
     /// The table's policy deletes rows, which its followers and caches would not notice.
@@ -515,8 +516,8 @@ pub enum Refused {
     NoKeyAccess(LogName),
     /// The append is meant for a whole topic.
     #[error(
-        "log {log:?} is only partition 0 of a topic with {partitions} partitions, so nothing was \
-         appended. Write to the topic, or name the partition"
+        "log {log:?} is a topic with {partitions} partitions, and this append can't choose among \
+         them, so nothing was appended. Use a producer for topics, or name the partition"
     )]
     Partitioned { log: LogName, partitions: u32 },
     /// The table's rows lag behind a change of its policy.

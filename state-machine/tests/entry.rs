@@ -88,7 +88,7 @@ fn command() -> impl Strategy<Value = Command> {
                 name,
                 if_absent,
                 read_level,
-                retention, table: None, attributes: None })
+                retention, table: None, attributes: None, writer_epoch: None })
         ),
         1 => (name(), retention(), incarnation()).prop_map(|(name, retention, incarnation)| {
             Command::SetRetention(SetRetention { name, retention, incarnation })

@@ -33,6 +33,7 @@ fn with_log(level: FormatLevel, retention: Option<Retention>, table: Option<Limi
         retention,
         table,
         attributes: None,
+        writer_epoch: None,
     });
     group
 }
@@ -140,6 +141,7 @@ fn a_table_keeps_the_limits_that_a_change_does_not_name() {
             default_ttl_ms,
             is_whole: false,
             incarnation: None,
+            revive: false,
         });
         assert_eq!(group.log().table.map(|table| table.limits), Some(expected));
     }
@@ -179,6 +181,7 @@ fn whole_limits_of_a_table_or_a_hold_must_repeat_those_that_are_set() {
         default_ttl_ms: Keep,
         is_whole: true,
         incarnation: None,
+        revive: false,
     };
     let left_out = Err(Refused::LimitLeftOut(name()));
     assert_eq!(group.run(table(Keep, Set(6))), left_out);

@@ -30,6 +30,7 @@ mod retries;
 mod rocks;
 mod rocks_model;
 mod row_removal;
+mod schedule_rules;
 mod schedules;
 mod script;
 mod size_limits;

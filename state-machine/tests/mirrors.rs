@@ -42,6 +42,7 @@ pub(super) fn create_log() -> CreateLog {
         retention: None,
         table: None,
         attributes: None,
+        writer_epoch: None,
     }
 }
 

@@ -52,6 +52,7 @@ impl Group {
             retention: None,
             table: None,
             attributes: None,
+            writer_epoch: None,
         })]);
         this
     }

@@ -322,6 +322,7 @@ fn change_ttl(default_ttl_ms: Edit) -> ChangeTableLimits {
         default_ttl_ms,
         is_whole: false,
         incarnation: None,
+        revive: false,
     }
 }
 
@@ -356,9 +357,18 @@ fn a_longer_default_is_refused_while_it_would_bring_back_rows_that_it_cannot_del
     group.ok(change_ttl(Edit::Set(HOUR - 1)));
     assert_eq!(visible(&mut group), ["long", "never"]);
     // So an operator saves the rows that a wrong clock hides.
-    group.ok(SetExpiry { name: name(), on: false, incarnation: None });
-    group.ok(change_ttl(Edit::Set(70 * HOUR)));
+    group.ok(ChangeTableLimits { revive: true, ..change_ttl(Edit::Set(70 * HOUR)) });
     assert_eq!(visible(&mut group), ["default", "long", "never"]);
+}
+
+#[test]
+fn with_expiry_off_a_longer_default_neither_deletes_nor_revives_rows() {
+    let mut group = sessions(FormatLevel::V0_11);
+    group.ok(SetExpiry { name: name(), on: false, incarnation: None });
+    group.ok(change_ttl(Edit::Set(HOUR + 1)));
+    group.pass(HOUR + 1);
+    assert_eq!(group.run(change_ttl(Edit::Unset)), Err(Refused::RevivesRows(name())));
+    assert_eq!(group.log().table.unwrap().keys, 4);
 }
 
 #[test]

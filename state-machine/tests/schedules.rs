@@ -27,18 +27,18 @@ use crate::{
     prost_agreement::{Header, Record, RecordBatch},
 };
 
-const JOBS: &str = "jobs";
-const LATER: &str = "{jobs}-later";
+pub(super) const JOBS: &str = "jobs";
+pub(super) const LATER: &str = "{jobs}-later";
 
-fn name(text: &str) -> LogName {
+pub(super) fn name(text: &str) -> LogName {
     LogName::new(text).unwrap()
 }
 
-fn create(log: &str) -> CreateLog {
+pub(super) fn create(log: &str) -> CreateLog {
     CreateLog { name: name(log), ..mirrors::create_log() }
 }
 
-fn create_schedule(log: &str) -> CreateLog {
+pub(super) fn create_schedule(log: &str) -> CreateLog {
     CreateLog { table: Some(Limits { schedule: true, ..Limits::default() }), ..create(log) }
 }
 
@@ -60,7 +60,7 @@ fn header(key: &str, value: &str) -> Header {
     Header { key: key.into(), value: value.into(), null_value: false }
 }
 
-fn after(id: &str, delay_ms: u64) -> Record {
+pub(super) fn after(id: &str, delay_ms: u64) -> Record {
     Record { key: Some(id.into()), value: id.into(), ttl_ms: Some(delay_ms), ..Record::default() }
 }
 
@@ -68,17 +68,17 @@ fn at(id: &str, ms: u64) -> Record {
     Record { ttl_ms: None, headers: vec![header(AT_HEADER, &ms.to_string())], ..after(id, 0) }
 }
 
-fn cancel(id: &str) -> Record {
+pub(super) fn cancel(id: &str) -> Record {
     Record { key: Some(id.into()), deleted: true, ..Record::default() }
 }
 
-fn put(records: Vec<Record>) -> Append {
+pub(super) fn put(records: Vec<Record>) -> Append {
     let batch = Batch::validate(RecordBatch { records }.encode_to_vec().into(), None).unwrap();
     let part = crate::copies::append(None, None).parts.remove(0);
     Append::one(AppendPart { log: name(LATER), batch, ..part })
 }
 
-fn log(group: &Group, log: &str) -> Option<LogDescription> {
+pub(super) fn log(group: &Group, log: &str) -> Option<LogDescription> {
     group.state.reader().unwrap().log(&name(log)).unwrap()
 }
 
@@ -89,7 +89,7 @@ fn expiries(group: &Group) -> Expiries {
 }
 
 /// Does what a leader does, and returns the number of records that each step has delivered.
-fn deliver(group: &mut Group) -> Vec<u64> {
+pub(super) fn deliver(group: &mut Group) -> Vec<u64> {
     let mut steps = Vec::new();
     while !expiries(group).ready.is_empty() {
         let step = ExpireRows::answer(group.ok(ExpireRows { name: name(LATER) })).unwrap();
@@ -109,7 +109,7 @@ fn delivered(group: &Group) -> Vec<Record> {
     decoded.flat_map(|batch| batch.records).collect()
 }
 
-fn values(group: &Group) -> Vec<String> {
+pub(super) fn values(group: &Group) -> Vec<String> {
     let value = |record: Record| String::from_utf8(record.value).unwrap().trim().to_owned();
     delivered(group).into_iter().map(value).collect()
 }

@@ -204,7 +204,8 @@ class Cluster:
         def read() -> bool:
             # Bypasses the proxies, and includes everything that was acknowledged.
             node = next(self._readers)
-            ran = self._run("read", log, "--output", "json", "--node", node, "--consistency", "linearizable")
+            options = ["--partition", "0", "--output", "json", "--node", node, "--consistency", "linearizable"]
+            ran = self._run("read", log, *options)
             records[:] = [json.loads(line) for line in ran.stdout.splitlines()]
             # A node that has just started, or a cluster that elects its leader, can't answer yet.
             return ran.returncode == 0 or "LOG_NOT_FOUND" in ran.stderr

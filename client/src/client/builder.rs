@@ -50,6 +50,7 @@ pub struct ClientBuilder {
     share_reads: bool,
     pack_batches: bool,
     allow_previous_release: bool,
+    single_logs: bool,
     transport: Option<Arc<dyn Transport>>,
     on_waiting: Option<Listener>,
     on_notice: Option<notice::Listener>,
@@ -74,6 +75,7 @@ impl Default for ClientBuilder {
             share_reads: true,
             pack_batches: true,
             allow_previous_release: false,
+            single_logs: false,
             transport: None,
             on_waiting: None,
             on_notice: None,
@@ -194,6 +196,13 @@ impl ClientBuilder {
         self
     }
 
+    /// With `true`, the client begins like one from [`Client::single_logs`].
+    #[must_use]
+    pub fn single_logs(mut self, single_logs: bool) -> Self {
+        self.single_logs = single_logs;
+        self
+    }
+
     /// Calls `listener` when something takes longer than usual: after each failed attempt that will
     /// be retried, and every few seconds while a node has not answered. Use it to tell people what
     /// the program is waiting for. The listener must not block.
@@ -212,7 +221,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Calls `listener` when a call has left something out, such as a topic's other partitions. It gets each kind of
+    /// Calls `listener` when a call has left something out, such as a partition that is down. It gets each kind of
     /// notice once for each log, and must not block. By default, notices are warnings of the `tracing` crate.
     #[must_use]
     pub fn on_notice(mut self, listener: impl Fn(&Notice) + Send + Sync + 'static) -> Self {
@@ -405,7 +414,7 @@ impl ClientBuilder {
             pinned: None,
             acknowledgement: AckLevel::default(),
             has_breaker: false,
-            names_single_logs: false,
+            names_single_logs: self.single_logs,
         })
     }
 }

@@ -109,7 +109,11 @@ impl Claimant {
         self.work = match first.to_offset {
             None => {
                 let consistency = Consistency::eventual().at_least(claimed.position.clone());
-                let tail = client.tail(log).from_offset(first.from_offset).consistency(consistency);
+                let tail = client
+                    .single_logs()
+                    .tail(log)
+                    .from_offset(first.from_offset)
+                    .consistency(consistency);
                 let tail = tail.incarnation(claimed.incarnation).on_trimmed(OnTrimmed::Skip);
                 let tail = if self.settings.is_topic { tail.shared().compacted() } else { tail };
                 let is_last = self.is_last(first);
@@ -262,7 +266,7 @@ impl Claimant {
                     };
                     let end = next.to_offset.unwrap_or(u64::MAX);
                     let at_least = Consistency::eventual().at_least(position.clone());
-                    let read = self.settings.client.read(&self.settings.log);
+                    let read = self.settings.client.single_logs().read(&self.settings.log);
                     let read = read.from_offset(next.from_offset).to_offset(end);
                     match read
                         .consistency(at_least)
@@ -334,7 +338,7 @@ impl Claimant {
 
     /// Waits for a new record from `next` on, but not longer than `timeout`.
     async fn wait_for(&self, next: u64, timeout: Duration) {
-        let tail = self.settings.client.tail(&self.settings.log).from_offset(next);
+        let tail = self.settings.client.single_logs().tail(&self.settings.log).from_offset(next);
         let record = async {
             let mut tailer = tail.consistency(Consistency::eventual()).open().await?;
             while !matches!(tailer.next().await?, TailEvent::Batch(_)) {}

@@ -44,7 +44,7 @@ impl Client {
             all.extend(page.cursors);
             if page.next_page.is_empty() || cursor.is_some() {
                 let header = page.header.unwrap_or_default();
-                self.note_omissions(log, "cursors", header.partitions, false);
+                self.check_whole(log, &header, "report of lag")?;
                 return Ok((all, header));
             }
             page_token = page.next_page;
@@ -134,6 +134,7 @@ impl Client {
                 max_bytes: hold.max_bytes,
                 max_age_ms: hold.max_age.map(ms),
             }),
+            means_topic: !self.names_single_logs(),
         };
         let (answer, endpoint) = self.send_set_cursor(log, request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
@@ -147,7 +148,12 @@ impl Client {
     pub async fn delete_cursor(&self, log: &str, cursor: &str) -> Result<bool> {
         let log_name = log.to_owned();
         let cursor = cursor.to_owned();
-        let request = wire::DeleteCursorRequest { log: log_name, cursor, incarnation: None };
+        let request = wire::DeleteCursorRequest {
+            log: log_name,
+            cursor,
+            incarnation: None,
+            means_topic: !self.names_single_logs(),
+        };
         let (answer, endpoint) = self.call_leader(log, &request).await?;
         self.confirm(log, &endpoint, answer.stamp.as_ref());
         Ok(answer.existed)

@@ -106,7 +106,9 @@ pub enum ErrorKind {
 macro_rules! same_as_on_the_wire {
     ($($name:ident)+) => {
         impl ErrorKind {
-            pub(super) fn to_wire(self) -> wire::ErrorKind {
+            /// The same kind in the API.
+            #[must_use]
+            pub fn to_wire(self) -> wire::ErrorKind {
                 match self {
                     $(Self::$name => wire::ErrorKind::$name,)+
                 }

@@ -65,7 +65,7 @@ impl Client {
     /// Prepares an [`Outbox`] for `log` in the folder `dir`, which is created if necessary.
     pub fn outbox(&self, dir: impl Into<PathBuf>, log: &str) -> OutboxBuilder {
         OutboxBuilder {
-            client: self.detached().single_logs(),
+            client: self.detached(),
             dir: dir.into(),
             log: log.to_owned(),
             max_bytes: 256 << 20,

@@ -112,9 +112,10 @@ impl Driver {
         }
         let ack = self.client.acknowledgement();
         let timeout_ms = self.node_timeout_ms(connection);
+        let conditions = self.client.conditions(&self.options);
         let first = self.window.send(now, |sequence, batch, receipt| {
             let acknowledge = Acknowledge { ack, receipt, timeout_ms };
-            let request = request(&self.log, self.id, sequence, batch, &self.options, acknowledge);
+            let request = request(&self.log, self.id, sequence, batch, &conditions, acknowledge);
             connection.link.send(request);
         });
         if first {

@@ -5,7 +5,7 @@ use quorate_proto::v1 as wire;
 use tokio::sync::mpsc;
 
 use crate::{
-    append::{AckLevel, AppendOptions},
+    append::AckLevel,
     batch::Batch,
     errors::{Error, Result},
     position::ProducerId,
@@ -87,14 +87,15 @@ pub(super) fn request(
     id: ProducerId,
     sequence: u64,
     batch: &Batch,
-    options: &AppendOptions,
+    conditions: &wire::AppendConditions,
     Acknowledge { ack, receipt, timeout_ms }: Acknowledge,
 ) -> wire::AppendStreamRequest {
-    let options = AppendOptions { producer: Some((id, sequence)), ..options.clone() };
+    let producer = wire::Producer { id: id.0.to_vec().into(), sequence, counts_records: None };
+    let conditions = wire::AppendConditions { producer: Some(producer), ..conditions.clone() };
     wire::AppendStreamRequest {
         tag: sequence,
         append: Some(wire::AppendRequest {
-            part: Some(batch.clone().into_part(log, options.to_wire())),
+            part: Some(batch.clone().into_part(log, conditions)),
             ack: ack.to_wire(),
             receipt,
             timeout_ms,

@@ -12,7 +12,7 @@ use crate::{
     append::{AckLevel, AppendOptions, Appended, IntoBatch},
     batch::{Batch, Records},
     client::Client,
-    errors::{Effect, Error, ErrorKind, Result},
+    errors::{Effect, Error, ErrorKind, ErrorReason, Result},
     runtime::{self, Instant},
     slow_line,
     table::MAX_TABLE_KEY_BYTES,
@@ -27,13 +27,27 @@ const ATTEMPTS: usize = 3;
 
 type Slot = Arc<OnceCell<Producer>>;
 
-/// One producer for each log, opened when it is first needed.
+/// The producers of a client and its clones. Those of [`Client::single_logs`] send other conditions.
 #[derive(Default)]
 pub(crate) struct SharedProducers {
-    slots: Mutex<HashMap<String, Slot>>,
+    for_topics: Slots,
+    for_single_logs: Slots,
 }
 
 impl SharedProducers {
+    /// Removes all producers and returns them.
+    pub(super) fn take(&self) -> Vec<Producer> {
+        [self.for_topics.take(), self.for_single_logs.take()].concat()
+    }
+}
+
+/// One producer for each log, opened when it is first needed.
+#[derive(Default)]
+struct Slots {
+    slots: Mutex<HashMap<String, Slot>>,
+}
+
+impl Slots {
     fn slot(&self, log: &str) -> Slot {
         let mut slots = self.slots.lock().expect("nothing panics while holding it");
         if let Some(slot) = slots.get(log) {
@@ -45,8 +59,7 @@ impl SharedProducers {
         slots.entry(log.to_owned()).or_default().clone()
     }
 
-    /// Removes all producers and returns them.
-    pub(super) fn take(&self) -> Vec<Producer> {
+    fn take(&self) -> Vec<Producer> {
         let mut slots = self.slots.lock().expect("nothing panics while holding it");
         slots.drain().filter_map(|(_, slot)| slot.get().cloned()).collect()
     }
@@ -87,6 +100,8 @@ impl Client {
     /// # Errors
     /// - [`LogNotFound`](ErrorKind::LogNotFound)
     /// - [`Invalid`](ErrorKind::Invalid) if there is no record, or if a limit is exceeded
+    /// - the reason [`Partitioned`](ErrorReason::Partitioned) if a record has a key, and the log is a topic with several
+    ///   partitions; use [`Self::topic_producer`]
     /// - [`Fenced`](ErrorKind::Fenced) if the log was fenced; append with a
     ///   [`Producer`](crate::Producer) and its writer epoch instead
     /// - [`Deadline`](ErrorKind::Deadline) if it takes too long; with [`Effect::Unknown`], the
@@ -105,7 +120,7 @@ impl Client {
         let deadline = began + self.timeout();
         let mut attempt = 1;
         loop {
-            let slot = self.producers.slot(log);
+            let slot = self.slots().slot(log);
             let producer = match slot.get() {
                 Some(producer) => producer,
                 // On the heap, so that it does not enlarge the future of every call.
@@ -145,10 +160,11 @@ impl Client {
                 }
             };
             // A failed producer can't be used again. The next call gets another one.
-            self.producers.discard(log, &slot);
-            // The records of another caller may be the ones that don't fit.
+            self.slots().discard(log, &slot);
+            // The records of another caller may be the ones that don't fit, or that have keys.
             let is_about_size = error.kind() == ErrorKind::TableFull || error.never_fits();
-            if is_about_size && error.effect() == Effect::None {
+            let is_about_keys = error.reason() == Some(&ErrorReason::Partitioned);
+            if (is_about_size || is_about_keys) && error.effect() == Effect::None {
                 return Box::pin(self.append_alone(log, batch, deadline)).await;
             }
             // The cause is not this append: another append failed, the log was deleted and created
@@ -160,6 +176,13 @@ impl Client {
                 return Err(error);
             }
             attempt += 1;
+        }
+    }
+
+    fn slots(&self) -> &Slots {
+        match self.names_single_logs() {
+            true => &self.producers.for_single_logs,
+            false => &self.producers.for_topics,
         }
     }
 
@@ -180,7 +203,7 @@ impl Client {
         match runtime::timeout_at(deadline, slot.get_or_try_init(open)).await {
             Some(Ok(producer)) => Ok(producer),
             Some(Err(error)) => {
-                self.producers.discard(log, slot);
+                self.slots().discard(log, slot);
                 Err(error)
             }
             None => {

@@ -10,7 +10,7 @@ use super::{
     tables::{CONCURRENCY, is_gone},
 };
 use crate::{
-    AppendOptions, Consistency, ProducerId,
+    AppendOptions, Appended, Consistency, ProducerId,
     batch::{Batch, BatchBuilder, Record, RecordDetails, Records},
     errors::{Effect, Error, ErrorKind, Result},
     topic::{Topic, partition_for},
@@ -25,9 +25,7 @@ impl Schedule {
     /// A record that waits under the same id is replaced. In a topic, the record's key chooses the
     /// partition, or else its id does.
     ///
-    /// It needs the permission `append` on the schedule, and `view` or `append` on the log. The
-    /// first call creates the schedule, and also needs `create` on that, and `append` and
-    /// `configure` on the log. In a topic, an `id` also needs `read` on all schedules.
+    /// It needs the permission `append` on the log. In a topic, an `id` also needs `read`.
     ///
     /// # Errors
     /// - [`LogNotFound`](ErrorKind::LogNotFound)
@@ -61,9 +59,10 @@ impl Schedule {
         row::push(&mut rows, id.clone(), record, details.clone(), when)?;
         let topic = self.topic().boxed().await?;
         let partition = partition_for(&routed_by, topic.partitions);
-        self.write(&topic, partition, rows.build()?).boxed().await?;
         if may_be_waiting && topic.partitions > 1 {
-            self.remove_replaced(&topic, partition, &id).boxed().await?;
+            self.replace(&topic, partition, &id, rows.build()?).boxed().await?;
+        } else {
+            self.write(&topic, partition, rows.build()?).boxed().await?;
         }
         Ok(id)
     }
@@ -113,7 +112,7 @@ impl Schedule {
     }
 
     /// Cancels a record. Returns `true` if that came in time, so that the log never gets it, and
-    /// `false` if no record waits under this id. It needs `append` and `read` on the schedule.
+    /// `false` if no record waits under this id. It needs `append` and `read` on the log.
     ///
     /// # Errors
     /// [`LogNotFound`](ErrorKind::LogNotFound), and those of [`Write::commit`](crate::table::Write::commit).
@@ -130,7 +129,12 @@ impl Schedule {
         AppendOptions { producer: self.producer_id.map(|id| (id, 0)), ..AppendOptions::default() }
     }
 
-    async fn write(&self, topic: &Topic, partition: u32, rows: Batch) -> Result<()> {
+    pub(super) async fn write(
+        &self,
+        topic: &Topic,
+        partition: u32,
+        rows: Batch,
+    ) -> Result<Appended> {
         let attempt = || async {
             // Whatever has happened to the creation, no record was scheduled.
             let table = self.find_or_create(topic, partition).await;
@@ -141,22 +145,7 @@ impl Schedule {
             Err(error) if is_gone(&error) && error.effect() == Effect::None => attempt().await,
             written => written,
         };
-        written.map(drop).map_err(|error| self.about(partition, error))
-    }
-
-    /// Cancels the earlier record of an id, which another key or a growth may have left in another
-    /// partition. This follows the write, so that a failure loses neither record.
-    async fn remove_replaced(&self, topic: &Topic, written_to: u32, id: &Bytes) -> Result<()> {
-        let others = (0..topic.partitions).filter(|partition| *partition != written_to).collect();
-        // The producer id belongs to the write.
-        let plain = Self { producer_id: None, ..self.clone() };
-        plain.remove(others, id, true).await.map(drop).map_err(|error| {
-            let message = format!(
-                "the record was scheduled, but an earlier one with its id may still wait: {}",
-                error.message()
-            );
-            error.with_message(message).with_effect(Effect::Applied)
-        })
+        written.map_err(|error| self.about(partition, error))
     }
 
     /// Returns whether any of the partitions had the row. One that is down matters only if none had.

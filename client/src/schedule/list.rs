@@ -4,7 +4,14 @@ use bytes::Bytes;
 use futures::{FutureExt, StreamExt, TryStreamExt, stream};
 
 use super::{Schedule, Scheduled, tables::CONCURRENCY};
-use crate::{Consistency, errors::Result};
+use crate::{
+    Consistency,
+    errors::Result,
+    topic::{PartitionRow, TopicScanner},
+};
+
+/// A page ends with the record that takes it over this size.
+const PAGE_BYTES: usize = 4 << 20;
 
 /// A part of the waiting records; from [`Schedule::list_from`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,17 +24,18 @@ pub struct ScheduledPage {
 }
 
 impl Schedule {
-    /// Returns all waiting records, sorted by id. Each partition is read linearizably, at its own
-    /// moment. It needs the permission `read` on the schedules.
+    /// Returns all waiting records, sorted by id. It has every change that was acknowledged before the
+    /// call, but is not from one state. It needs the permission `read` on the log.
     ///
     /// # Errors
     /// [`LogNotFound`](crate::ErrorKind::LogNotFound), or a partition can't be read.
     pub async fn list(&self) -> Result<Vec<Scheduled>> {
-        self.read(Bytes::new(), None).boxed().await
+        let rows = self.scan(Bytes::new(), 0).boxed().await?.collect().await?;
+        Ok(rows.into_iter().map(|found| Scheduled::of(found.row, found.partition)).collect())
     }
 
     /// Like [`Self::list`], for the first `limit` ids from `from_id` on. An empty id is before all
-    /// others. A `limit` of 0 counts as 1.
+    /// others. A `limit` of 0 counts as 1. A page of large records ends earlier, at about 4 MiB.
     ///
     /// # Errors
     /// The same as [`Self::list`].
@@ -37,40 +45,29 @@ impl Schedule {
         limit: usize,
     ) -> Result<ScheduledPage> {
         let limit = limit.max(1);
-        let max_rows = (limit as u64).saturating_add(1);
-        let mut records = self.read(from_id.into(), Some(max_rows)).boxed().await?;
-        // While a record is being replaced, two partitions have its id.
-        let next_id =
-            records.chunk_by(|a, b| a.id == b.id).nth(limit).map(|same| same[0].id.clone());
-        records.retain(|record| next_id.as_ref().is_none_or(|next| record.id < *next));
-        Ok(ScheduledPage { records, next_id })
-    }
-
-    /// Takes up to `max_rows` from each partition.
-    async fn read(&self, from_id: Bytes, max_rows: Option<u64>) -> Result<Vec<Scheduled>> {
-        let from_id = &from_id;
-        let read = |partition| async move {
-            let records = self.read_partition(partition, from_id, max_rows).await;
-            records.map_err(|error| self.about(partition, error))
-        };
-        let parts = stream::iter(0..self.partitions().await?).map(read).buffered(CONCURRENCY);
-        let mut records: Vec<Scheduled> = parts.try_concat().await?;
-        records.sort_by(|a, b| a.id.cmp(&b.id));
-        Ok(records)
-    }
-
-    async fn read_partition(
-        &self,
-        partition: u32,
-        from_id: &Bytes,
-        max_rows: Option<u64>,
-    ) -> Result<Vec<Scheduled>> {
-        let Some(table) = self.find(partition).await? else { return Ok(Vec::new()) };
-        let mut scan = table.scan().from_key(from_id.clone());
-        if let Some(rows) = max_rows {
-            scan = scan.max_rows(rows);
+        let mut rows = self.scan(from_id.into(), (limit as u64).saturating_add(1)).boxed().await?;
+        let mut page = ScheduledPage::default();
+        let mut bytes = 0;
+        while let Some(PartitionRow { partition, row }) = rows.next().await? {
+            if page.records.len() == limit || bytes >= PAGE_BYTES {
+                page.next_id = Some(row.key);
+                break;
+            }
+            let headers = row.headers.iter().map(|(name, value)| name.len() + value.len());
+            bytes += row.key.len() + row.value.len() + headers.sum::<usize>();
+            page.records.push(Scheduled::of(row, partition));
         }
-        let rows = scan.consistency(Consistency::linearizable()).open().await?.collect().await?;
-        Ok(rows.into_iter().map(|row| Scheduled::of(row, partition)).collect())
+        Ok(page)
+    }
+
+    /// With `max_rows` 0, there is no limit.
+    async fn scan(&self, from_id: Bytes, max_rows: u64) -> Result<TopicScanner> {
+        let find = |partition| async move {
+            self.find(partition).await.map_err(|error| self.about(partition, error))
+        };
+        let tables = stream::iter(0..self.partitions().await?).map(find).buffered(CONCURRENCY);
+        let tables = tables.try_collect().await?;
+        let scan = self.client.topics().scan(&self.log).from_key(from_id).max_rows(max_rows);
+        scan.consistency(Consistency::linearizable()).merge(tables).await
     }
 }

@@ -18,10 +18,12 @@
 //!
 //! Until they are due, the records are the rows of a table, the log's *schedule*. Each partition of
 //! a topic has its own. In the source, `tables` finds and creates those tables, `row` converts
-//! between records and rows, `change` adds and cancels records, and `list` reads them.
+//! between records and rows, `change` adds and cancels records, `replace` keeps one
+//! record for each id in a topic, and `list` reads them.
 
 mod change;
 mod list;
+mod replace;
 mod row;
 mod tables;
 

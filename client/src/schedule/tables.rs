@@ -61,23 +61,12 @@ impl Schedule {
         }
     }
 
-    /// Names the partition in an error, unless it is the first. A refusal lists all rules, because
-    /// the cluster names only the first one that is missing.
+    /// Names the partition in an error, unless it is the first.
     pub(super) fn about(&self, partition: u32, error: Error) -> Error {
-        let mut message = error.message().to_owned();
-        if partition > 0 {
-            message = format!("partition {partition} of {}: {message}", self.log);
+        if partition == 0 {
+            return error;
         }
-        if error.kind() == ErrorKind::NotAllowed
-            && let Ok(first) = self.name_of(0)
-            && let Ok(second) = self.name_of(1)
-            && let Some((stem, _)) = second.rsplit_once('/')
-        {
-            message += &format!(
-                ". Scheduled records need append,read on {first}, and in a topic also on {stem}/*. \
-                 The first one also needs create on those, and append,configure on the log or topic"
-            );
-        }
+        let message = format!("partition {partition} of {}: {}", self.log, error.message());
         error.with_message(message)
     }
 

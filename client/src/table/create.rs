@@ -50,6 +50,9 @@ pub struct TableLimitsChange {
     pub default_ttl: Option<Duration>,
     /// The limits to return to their defaults.
     pub unset: Vec<LimitKind>,
+    /// A longer default time to live brings back the rows that have expired and are not deleted yet. Followers and caches
+    /// that are running don't notice those rows.
+    pub revive: bool,
 }
 
 /// Settings of a new table, for [`Client::create_table`].
@@ -144,6 +147,7 @@ impl Client {
             limits: Some(wire::TableLimits { default_ttl_ms, ..change.set.to_wire() }),
             unset: Some(unset_to_wire(&change.unset)),
             incarnation,
+            revive: change.revive,
             ..Default::default()
         };
         self.change_table(name, request).await
@@ -154,6 +158,8 @@ impl Client {
         name: &str,
         request: wire::SetTableLimitsRequest,
     ) -> Result<LogInfo> {
+        let request =
+            wire::SetTableLimitsRequest { single_log: self.names_single_logs(), ..request };
         let (answer, endpoint) = self.call_leader(name, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         present(answer.log, "log")

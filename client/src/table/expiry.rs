@@ -9,7 +9,6 @@ use crate::{
     append::Appended,
     attributes::Attributes,
     client::Client,
-    consistency::Consistency,
     errors::{Error, Result},
     logs::{CreatedLog, LogInfo},
 };
@@ -80,18 +79,11 @@ impl Client {
         on: bool,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        let (log, _) = self.describe_log(name, &Consistency::linearizable()).await?;
-        let is_set = log.table.is_some_and(|table| table.expiry_off != on);
-        if is_set && incarnation.is_none_or(|asked| asked == log.incarnation) {
-            return Ok(log);
-        }
         let request = quorate_proto::v1::SetTableLimitsRequest {
             name: name.to_owned(),
-            limits: log.table.and_then(|table| table.limits),
-            incarnation: incarnation.or(Some(log.incarnation)),
-            cleanup: None,
-            unset: None,
+            incarnation,
             expiry: Some(on),
+            ..Default::default()
         };
         self.change_table(name, request).await
     }

@@ -82,7 +82,11 @@ impl Client {
         writes: Vec<Write>,
         step: Step<'_>,
     ) -> Result<Written> {
-        let parts: Vec<Part> = writes.into_iter().map(Write::into_part).collect::<Result<_>>()?;
+        let mut parts: Vec<Part> =
+            writes.into_iter().map(Write::into_part).collect::<Result<_>>()?;
+        for conditions in parts.iter_mut().flat_map(|part| &mut part.wire.conditions) {
+            conditions.means_topic &= !self.names_single_logs();
+        }
         if parts.iter().any(|part| part.looks_up_partitions)
             && let Some(written) = self.commit_in_partitions(&parts, step, false).await?
         {

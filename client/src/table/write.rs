@@ -84,14 +84,29 @@ pub struct Committed {
 enum Target {
     Table(Table),
     /// A log that need not be a table.
-    Log(String),
+    Log {
+        name: String,
+        means_topic: bool,
+    },
 }
 
 /// An append to any log, to take effect together with writes to tables: see
 /// [`Client::write_tables`](crate::Client::write_tables).
 impl From<AppendPart> for Write {
     fn from(part: AppendPart) -> Self {
-        Self::to(Target::Log(part.log)).batch(part.batch).options(part.options)
+        part.into_write(true)
+    }
+}
+
+impl AppendPart {
+    /// This part as a write for which a topic's name means only partition 0.
+    pub fn in_single_log(self) -> Write {
+        self.into_write(false)
+    }
+
+    fn into_write(self, means_topic: bool) -> Write {
+        let target = Target::Log { name: self.log, means_topic };
+        Write::to(target).batch(self.batch).options(self.options)
     }
 }
 
@@ -304,7 +319,7 @@ impl Write {
     fn table(&self) -> Result<&Table> {
         match &self.target {
             Target::Table(table) => Ok(table),
-            Target::Log(_) => {
+            Target::Log { .. } => {
                 Err(Error::invalid("this write has no client: pass it to Client::write_tables"))
             }
         }
@@ -332,8 +347,8 @@ impl Write {
         options.producer = options.producer.or(idempotency_key.map(|id| (id, 0)));
         let mut conditions = wire::AppendConditions { keys, ..options.to_wire() };
         Ok(match target {
-            Target::Log(log) => Part {
-                wire: batch.into_part(&log, conditions),
+            Target::Log { name, means_topic } => Part {
+                wire: batch.into_part(&name, wire::AppendConditions { means_topic, ..conditions }),
                 session: None,
                 looks_up_partitions: false,
                 needs_one_log,

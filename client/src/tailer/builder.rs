@@ -51,7 +51,8 @@ pub struct Tail {
 }
 
 impl Client {
-    /// Follows a log: returns records as they are appended. For all partitions of a topic, use
+    /// Follows a log: returns records as they are appended. A topic with several partitions is refused, also
+    /// if it gains them later: use
     /// [`Topics::tail`](crate::topic::Topics::tail).
     ///
     /// ```no_run
@@ -265,13 +266,16 @@ impl Tail {
                 }
             };
             reading.answered(&header);
-            let skips_compacted = header.skips_compacted;
-            self.client.note_omissions(&self.log, "tail", header.partitions, skips_compacted);
+            self.client.check_whole(&self.log, &header, "tail")?;
+            if header.skips_compacted {
+                self.client.note(&self.log, "tail", crate::NoticeKind::SkipsCompacted);
+            }
             let start = self.start.resolve(&readable(&header, self.compacted), header.next_offset);
             let progress = ReadProgress::new(start, self.verify).compacted(self.compacted, &header);
             let mut tailer = Tailer {
                 header_since: feed.came_after(),
                 feed,
+                client: self.client.detached(),
                 progress,
                 request,
                 consistency: self.consistency,

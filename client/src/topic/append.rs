@@ -103,6 +103,7 @@ impl Topics {
         let options = AppendOptions {
             producer: Some((producer, 0)),
             expected_offset: Some(u64::MAX),
+            writer_epoch: self.writer_epoch,
             ..AppendOptions::default()
         };
         match self.client.append_with(&log, part, &options).await {
@@ -123,8 +124,15 @@ impl Topics {
         producer: Option<ProducerId>,
     ) -> Result<Appended> {
         let log = self.partition(topic, index).await.map_err(TopicError::into_error)?;
-        let Some(id) = producer else { return self.client.append(&log.name, part).await };
-        let options = AppendOptions { producer: Some((id, 0)), ..AppendOptions::default() };
-        self.client.append_with(&log.name, part, &options).await
+        let options = AppendOptions {
+            producer: producer.map(|id| (id, 0)),
+            writer_epoch: self.writer_epoch,
+            ..AppendOptions::default()
+        };
+        match (producer, self.writer_epoch) {
+            (Some(_), _) => self.client.append_with(&log.name, part, &options).await,
+            (None, Some(_)) => self.client.append_once(&log.name, part, &options).await,
+            (None, None) => self.client.append(&log.name, part).await,
+        }
     }
 }

@@ -150,7 +150,7 @@ impl Topics {
     /// No replica of partition 0 answers.
     pub fn has_cursor<'a>(&'a self, topic: &'a Topic, cursor: &'a str) -> Pending<'a, bool> {
         Box::pin(async move {
-            let found = match self.client.single_logs().cursor(topic.name(), cursor).await {
+            let found = match self.client.cursor(topic.name(), cursor).await {
                 // Without a majority, it is enough that a remaining replica has the cursor.
                 Err(error) if error.is_retryable() => {
                     let any = Consistency::eventual();

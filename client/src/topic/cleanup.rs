@@ -90,6 +90,8 @@ async fn set_policy(client: &Client, log: &LogInfo, wanted: Limits) -> Result<()
             retention: Some(RetentionPolicy::from(set).to_wire()),
             unset: Some(unset_to_wire(&unset)),
         }),
+        single_log: true,
+        revive: false,
     };
     let (answer, endpoint) = client.call_leader(&log.name, &request).await?;
     client.confirm(&log.name, &endpoint, answer.stamp.as_ref());

@@ -121,6 +121,30 @@ impl Topics {
         self.change(name, change, Some(defaults))
     }
 
+    /// Declares the values that these settings have in partition 0, so that they stop following the cluster's defaults.
+    /// Nodes call it when a log's limit is changed.
+    ///
+    /// # Errors
+    /// [`TopicError::Unknown`], or a step has failed. The call may be repeated.
+    pub fn declare<'a>(&'a self, name: &'a str, settings: &'a [&'static str]) -> Pending<'a, ()> {
+        Box::pin(async move {
+            if settings.is_empty() {
+                return Ok(());
+            }
+            loop {
+                let mut topic = logs::find(&self.client, name).await?;
+                let real = topic.stated_settings();
+                for setting in settings {
+                    topic.disinherit(setting);
+                    topic.settings.put(setting, Some(real.value(setting)));
+                }
+                if logs::store(&self.client, &topic).await?.is_some() {
+                    return Ok(());
+                }
+            }
+        })
+    }
+
     /// Changes the topic's [declared replication factor](Topic::replicas).
     ///
     /// # Errors

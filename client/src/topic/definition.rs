@@ -12,8 +12,9 @@ use super::{
     inheritance::Inheritance,
     limits::{self, Limits},
     partition_for,
+    start::in_partition,
 };
-use crate::{Attributes, LogInfo, attributes_of};
+use crate::{Attributes, Error, LogInfo, attributes_of};
 
 /// Checks that a topic of this name can be created, and used by Kafka's clients.
 ///
@@ -181,6 +182,11 @@ impl Topic {
     /// The name of a partition's log.
     pub fn log_name(&self, index: u32) -> String {
         log_name(self.name(), index)
+    }
+
+    /// Names a partition in the error of a call on its log.
+    pub fn in_partition(&self, index: u32, error: Error) -> Error {
+        in_partition(self.name(), index, error)
     }
 
     /// The partition to which Java's client sends this key.

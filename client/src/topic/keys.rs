@@ -203,7 +203,7 @@ impl Topics {
 
     /// The table of one partition.
     pub(super) fn partition_table(&self, log: &str) -> Table {
-        let table = self.client.single_logs().table(log);
+        let table = self.client.table(log);
         self.session.iter().fold(table, Table::within)
     }
 

@@ -139,7 +139,7 @@ impl Topics {
         let mut cursors = match listed.as_ref().map_err(Clone::clone)?.get(&log.name) {
             Some(found) => found.iter().filter_map(|listed| listed.cursor.clone()).collect(),
             // A listing doesn't say whether a log has no cursors, is gone, or is closed to the caller.
-            None => self.client.single_logs().cursors(&log.name).await?,
+            None => self.client.cursors(&log.name).await?,
         };
         cursors.retain(|cursor| is_consumer(&cursor.name));
         Ok(Cursors {

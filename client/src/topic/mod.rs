@@ -111,17 +111,30 @@ pub struct Topics {
     administrator: bool,
     /// The session that searches and deletions of keys are part of.
     session: Option<Session>,
+    writer_epoch: Option<u64>,
 }
 
 impl Client {
     /// Returns a handle for the cluster's topics. It makes no call.
     #[must_use]
     pub fn topics(&self) -> Topics {
-        Topics { client: self.clone(), dry_run: false, administrator: false, session: None }
+        Topics {
+            client: self.single_logs(),
+            dry_run: false,
+            administrator: false,
+            session: None,
+            writer_epoch: None,
+        }
     }
 }
 
 impl Topics {
+    /// Sets the writer epoch for [`Self::append`], as returned by [`Client::fence`].
+    #[must_use]
+    pub fn writer_epoch(self, writer_epoch: Option<u64>) -> Self {
+        Self { writer_epoch, ..self }
+    }
+
     /// With `true`, changes are checked but not made.
     #[must_use]
     pub fn dry_run(self, dry_run: bool) -> Self {

@@ -11,7 +11,7 @@ use tokio::sync::OnceCell;
 use super::{REFRESH_INTERVAL, Topic, TopicError, partition_for};
 use crate::{
     AppendTicket, Batch, BatchBuilder, Client, Effect, Error, ErrorKind, IntoBatch, Producer,
-    Record, Result, batch::Records, runtime,
+    ProducerBuilder, Record, Result, batch::Records, runtime,
 };
 
 /// The bytes in flight are divided among the partitions, within these limits for each.
@@ -56,6 +56,7 @@ struct State {
     /// By partition. Each is opened with its first record.
     producers: BTreeMap<u32, Arc<OnceCell<Producer>>>,
     turn: u32,
+    writer_epoch: Option<u64>,
     closed: bool,
 }
 
@@ -90,10 +91,11 @@ impl Client {
         let topic =
             Arc::new(self.topics().find_available(topic).await.map_err(TopicError::into_error)?);
         let turn = (runtime::random() * f64::from(topic.partitions)) as u32;
-        let state = State { topic, producers: BTreeMap::new(), turn, closed: false };
+        let state =
+            State { topic, producers: BTreeMap::new(), turn, writer_epoch: None, closed: false };
         let state = Arc::new(Mutex::new(state));
         runtime::spawn(follow_growth(self.detached(), Arc::downgrade(&state)));
-        Ok(TopicProducer { client: self.clone(), state })
+        Ok(TopicProducer { client: self.single_logs(), state })
     }
 }
 
@@ -116,6 +118,14 @@ async fn follow_growth(client: Client, state: Weak<Mutex<State>>) {
 }
 
 impl TopicProducer {
+    /// Appends with this writer epoch, as returned by [`Client::fence`]. Required if the topic was fenced. Call it before
+    /// the first record.
+    #[must_use]
+    pub fn writer_epoch(self, epoch: u64) -> Self {
+        lock(&self.state).writer_epoch = Some(epoch);
+        self
+    }
+
     /// The number of partitions among which it divides records.
     #[must_use]
     pub fn partitions(&self) -> u32 {
@@ -178,6 +188,8 @@ impl TopicProducer {
             let producer = self.client.producer(&log.name).incarnation(log.incarnation);
             let producer =
                 producer.max_bytes_in_flight(share.clamp(MIN_PARTITION_BYTES, MAX_PARTITION_BYTES));
+            let epoch = lock(&self.state).writer_epoch;
+            let producer = epoch.into_iter().fold(producer, ProducerBuilder::writer_epoch);
             producer.on_trunk(log.group).open().await
         };
         let producer = cell.get_or_try_init(open).await?;

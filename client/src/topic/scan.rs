@@ -3,13 +3,16 @@
 use std::{collections::BTreeMap, fmt};
 
 use bytes::Bytes;
-use futures::future::BoxFuture;
+use futures::{StreamExt, TryStreamExt, future::BoxFuture, stream};
 
 use super::{Topics, keys::precedence, scan_pages::Pages, start::in_partition};
 use crate::{
-    Consistency, Result,
+    Consistency, LogInfo, Result,
     table::{Row, Scan, Table},
 };
+
+/// More first pages at once would share a slow line until all of them time out.
+const STARTS_AT_ONCE: usize = 8;
 
 /// A row, and the partition that has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -115,20 +118,31 @@ impl TopicScan {
     pub fn open(self) -> BoxFuture<'static, Result<TopicScanner>> {
         Box::pin(async move {
             let whole = self.topics.whole(&self.name, &self.consistency).await?;
-            let pages = whole.logs.iter().map(|log| {
-                let table = whole.client.table(&log.name).incarnation(log.incarnation);
-                Pages::new(self.of_table(&table), self.reverse, whole.topic.partitions)
-            });
-            let pages: Vec<Pages> = pages.collect();
-            let started = whole.each(|index, _| Box::pin(pages[index as usize].clone().started()));
-            Ok(TopicScanner {
-                pages: started.await?,
-                heads: BTreeMap::new(),
-                taken: (0..whole.topic.partitions).collect(),
-                rows_left: (self.max_rows > 0).then_some(self.max_rows),
-                reverse: self.reverse,
-                name: self.name,
-            })
+            let table = |log: &LogInfo| whole.client.table(&log.name).incarnation(log.incarnation);
+            let tables = whole.logs.iter().map(|log| Some(table(log))).collect();
+            self.merge(tables).await
+        })
+    }
+
+    /// Merges the rows of these tables, which are given by partition.
+    pub(crate) async fn merge(self, tables: Vec<Option<Table>>) -> Result<TopicScanner> {
+        let partitions = tables.len() as u32;
+        let mut starts: Vec<BoxFuture<'static, Result<Pages>>> = Vec::new();
+        for (partition, table) in (0..).zip(tables) {
+            let pages =
+                Pages::new(table.map(|table| self.of_table(&table)), self.reverse, partitions);
+            let name = self.name.clone();
+            starts.push(Box::pin(async move {
+                pages.started().await.map_err(|error| in_partition(&name, partition, error))
+            }));
+        }
+        Ok(TopicScanner {
+            pages: stream::iter(starts).buffered(STARTS_AT_ONCE).try_collect().await?,
+            heads: BTreeMap::new(),
+            taken: (0..partitions).collect(),
+            rows_left: (self.max_rows > 0).then_some(self.max_rows),
+            reverse: self.reverse,
+            name: self.name,
         })
     }
 

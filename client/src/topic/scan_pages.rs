@@ -17,7 +17,6 @@ const ALL_PAGES_BYTES: u64 = 32 << 20;
 const MIN_PAGE_BYTES: u64 = 16 << 10;
 const MAX_PAGE_BYTES: u64 = 1 << 20;
 
-#[derive(Clone)]
 pub(super) struct Pages {
     /// Of the rows after those that were received. `None` at the end.
     rest: Option<Scan>,
@@ -26,9 +25,10 @@ pub(super) struct Pages {
 }
 
 impl Pages {
-    pub(super) fn new(scan: Scan, reverse: bool, partitions: u32) -> Self {
+    /// Without a `scan`, the partition has no rows.
+    pub(super) fn new(scan: Option<Scan>, reverse: bool, partitions: u32) -> Self {
         let bytes = (ALL_PAGES_BYTES / u64::from(partitions)).clamp(MIN_PAGE_BYTES, MAX_PAGE_BYTES);
-        Self { rest: Some(scan.max_bytes(bytes)), reverse, rows: VecDeque::new() }
+        Self { rest: scan.map(|scan| scan.max_bytes(bytes)), reverse, rows: VecDeque::new() }
     }
 
     /// Reads the first page.

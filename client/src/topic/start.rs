@@ -68,7 +68,6 @@ pub(super) fn find_bookmark<'a>(
 /// A topic whose partitions all exist.
 #[derive(Clone, Debug)]
 pub(super) struct WholeTopic {
-    /// It gives no notices about single logs.
     pub client: Client,
     pub topic: Topic,
     /// By partition.
@@ -109,7 +108,7 @@ impl Topics {
             let describe = |index| self.existing_partition(&topic, index);
             let logs = logs::read_each(topic.partitions, describe).await;
             let logs = logs.into_iter().collect::<Result<_>>()?;
-            Ok(WholeTopic { client: self.client.single_logs(), topic, logs })
+            Ok(WholeTopic { client: self.client.clone(), topic, logs })
         })
     }
 

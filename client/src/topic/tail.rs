@@ -133,7 +133,7 @@ impl TopicTail {
 
     /// Opens the tail of a partition, at a bookmark or at its oldest record.
     fn follow(&self, log: &LogInfo, start: Option<Bookmark>) -> BoxFuture<'static, Result<Tailer>> {
-        let tail = self.topics.client.single_logs().tail(&log.name).compacted().shared();
+        let tail = self.topics.client.tail(&log.name).compacted().shared();
         let tail = tail.on_trimmed(self.on_trimmed).resume_timeout(self.resume_timeout);
         let consistency = self.consistency.clone();
         let tail = match start {

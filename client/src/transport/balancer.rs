@@ -98,7 +98,8 @@ pub(super) struct Watch {
 impl Watch {
     pub(super) fn answered(mut self, headers: &HeaderMap) {
         self.has_ended = true;
-        let (balancer, to) = (&self.balancer, &self.to);
+        let balancer = &self.balancer;
+        let to = &self.to;
         if headers.contains_key(WRONG_CLUSTER) {
             return;
         }

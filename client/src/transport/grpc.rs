@@ -225,7 +225,8 @@ impl GrpcTransport {
         let (connection, permit) = self.connection_for(to, &requests)?;
         let held_back = connection.held_back.clone();
         let (channel, attempt) = self.authorized(to, connection)?;
-        let (packer, balancer) = (self.packer, self.balancer.clone());
+        let packer = self.packer;
+        let balancer = self.balancer.clone();
         let requests = requests.edited(move |request| {
             packer.choose_forms_in(request);
             if let AnyRequest::AppendStream(request) = request {

@@ -68,6 +68,8 @@ quorate read --format json and the gateway write; the log assigns new offsets an
 --format documents or --key-field, each document is the value of a record. Both take JSON lines, \
 arrays and pretty-printed JSON.
 
+Topics. Records with keys are sent as by quorate topic produce. Those without go to the first partition.
+
 Resuming. If appending a file is interrupted, even by kill -9, run the same command again with the \
 --producer-id that it printed: it appends what is missing, and no line is lost or repeated. The \
 file may have grown since, or you may have corrected a line that was refused. If the part that is \
@@ -101,8 +103,11 @@ staged so far will be delivered, and the same file would be staged again from it
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub struct AppendArgs {
-    /// The log to append to
+    /// The log or topic to append to
     pub log: String,
+    /// Use only this partition of a topic
+    #[arg(long, value_name = "N", conflicts_with = "later")]
+    pub partition: Option<u32>,
     /// The file to append; - is stdin
     #[arg(default_value = "-")]
     pub file: PathBuf,
@@ -181,6 +186,26 @@ const ONLY_AT_ONCE: [&str; 6] =
     ["producer_id", "expected_offset", "unchanged_since", "writer_epoch", "rate", "outbox"];
 
 impl AppendArgs {
+    /// The same append by key. `None` if the input has no keys, or if an option makes sense for only one partition.
+    #[must_use]
+    pub fn for_topic(&self) -> Option<ProduceArgs> {
+        let input = &self.input;
+        let may_have_keys = input.key_separator.is_some()
+            || input.key_field.is_some()
+            || input.format == Some(Framing::Json);
+        let needs_one_log = self.producer_id.is_some()
+            || self.expected_offset.or(self.unchanged_since).or(self.rate).is_some()
+            || self.outbox.is_some();
+        (may_have_keys && !needs_one_log && self.when().is_none()).then(|| ProduceArgs {
+            topic: self.log.clone(),
+            file: self.file.clone(),
+            resume_from: None,
+            writer_epoch: self.writer_epoch,
+            ack: self.ack,
+            input: input.clone(),
+        })
+    }
+
     /// `None` unless the records are to be scheduled.
     #[must_use]
     pub fn when(&self) -> Option<When> {
@@ -207,7 +232,7 @@ fn parse_due_time(text: &str) -> Result<SystemTime, String> {
 }
 
 /// How a file becomes records.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub struct InputArgs {
     /// How the input is divided into records [default: lines, unless they look like pretty-printed JSON
     /// or quoted CSV, which are refused]
@@ -256,6 +281,9 @@ pub struct ProduceArgs {
     /// Send only the rest of the same input; a run that fails prints this value
     #[arg(long, value_name = "PLACE")]
     pub resume_from: Option<String>,
+    /// Append with this writer epoch, which quorate fence printed
+    #[arg(long, value_name = "EPOCH")]
+    pub writer_epoch: Option<u64>,
     /// When a record counts as appended
     #[arg(long, value_name = "LEVEL", value_enum, default_value_t)]
     pub ack: Acknowledge,

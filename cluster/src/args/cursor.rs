@@ -22,6 +22,9 @@ use super::Place;
 pub struct CursorArgs {
     #[command(subcommand)]
     pub command: CursorCommand,
+    /// Use only this partition of a topic
+    #[arg(long, value_name = "N", global = true)]
+    pub partition: Option<u32>,
 }
 
 /// `quorate cursor ...`.

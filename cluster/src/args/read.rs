@@ -24,8 +24,8 @@ Examples:
   quorate read orders --node 127.0.0.1:7102 --consistency eventual | sha256sum
   quorate read orders --consistency eventual --bookmark 65536:120
 
-Reads from the oldest record to the end of the log. To wait for new records, add --follow. For all \
-partitions of a topic, use quorate topic read.";
+Reads from the oldest record to the end of the log. To wait for new records, add --follow. A topic is \
+read one partition after the other, as by quorate topic read.";
 
 const TAIL_HELP: &str = "\
 Examples:
@@ -65,8 +65,11 @@ impl Start {
 #[derive(Debug, Args)]
 #[command(after_help = READ_HELP)]
 pub struct ReadArgs {
-    /// The log to read
+    /// The log or topic to read
     pub log: String,
+    /// Use only this partition of a topic
+    #[arg(long, value_name = "N")]
+    pub partition: Option<u32>,
     /// Where to start.
     #[command(flatten)]
     pub start: Start,
@@ -112,8 +115,11 @@ pub struct ReadArgs {
 #[derive(Debug, Args)]
 #[command(after_help = TAIL_HELP)]
 pub struct TailArgs {
-    /// The log to read
+    /// The log or topic to read
     pub log: String,
+    /// Use only this partition of a topic
+    #[arg(long, value_name = "N")]
+    pub partition: Option<u32>,
     /// Where to start (without: at the end).
     #[command(flatten)]
     pub start: Start,

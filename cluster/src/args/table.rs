@@ -188,6 +188,9 @@ pub struct GetArgs {
 pub struct ScanArgs {
     /// The table
     pub log: String,
+    /// Use only this partition of a topic
+    #[arg(long, value_name = "N", conflicts_with = "scheduled")]
+    pub partition: Option<u32>,
     /// Print only keys that start with this
     #[arg(long, value_name = "KEY")]
     pub prefix: Option<OsString>,

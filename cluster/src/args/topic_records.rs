@@ -8,7 +8,7 @@ use quorate_kit::{
     output::records::Show,
 };
 
-use super::{Place, table::KeyForm};
+use super::{Place, ReadArgs, ScanArgs, TailArgs, read::Start, table::KeyForm};
 
 const READ_HELP: &str = "\
 Examples:
@@ -155,4 +155,67 @@ pub struct TopicRewindArgs {
     /// Where its workers continue: oldest, end, or a time (10m, today 08:30, yesterday)
     #[arg(long, value_name = "PLACE", value_parser = |text: &str| of_topic(Place::cursor_start(text)?))]
     pub to: Place,
+}
+
+impl TopicRecords {
+    /// `None` if the start is an offset.
+    fn of(topic: &str, start: &Start, limit: Option<u64>, format: Option<Show>) -> Option<Self> {
+        let from = start.place().map(of_topic).transpose().ok()?;
+        Some(Self { topic: topic.to_owned(), from, last: start.last, limit, format })
+    }
+}
+
+impl ReadArgs {
+    /// The same read of all partitions. `None` if an option makes sense for only one.
+    #[must_use]
+    pub fn for_topic(&self) -> Option<TopicReadArgs> {
+        let needs_one_answer = self.unconfirmed || self.no_wait || self.header;
+        if needs_one_answer || self.bookmark.is_some() || self.node.is_some() {
+            return None;
+        }
+        Some(TopicReadArgs {
+            records: TopicRecords::of(&self.log, &self.start, self.limit, self.format)?,
+            to: self.to.clone().map(of_topic).transpose().ok()?,
+            follow: self.follow,
+            consistency: self.consistency,
+        })
+    }
+}
+
+impl TailArgs {
+    /// The same tail of all partitions. `None` if an option makes sense for only one.
+    #[must_use]
+    pub fn for_topic(&self) -> Option<TopicTailArgs> {
+        if self.freshness || self.bookmark.is_some() || self.node.is_some() {
+            return None;
+        }
+        Some(TopicTailArgs {
+            records: TopicRecords::of(&self.log, &self.start, self.limit, self.format)?,
+            skip_trimmed: self.skip_trimmed,
+            consistency: self.consistency,
+        })
+    }
+}
+
+impl ScanArgs {
+    /// The same scan of all partitions. `None` if an option makes sense for only one.
+    #[must_use]
+    pub fn for_topic(&self) -> Option<TopicScanArgs> {
+        let source = &self.source;
+        if source.header || source.bookmark.is_some() || source.node.is_some() {
+            return None;
+        }
+        Some(TopicScanArgs {
+            topic: self.log.clone(),
+            prefix: self.prefix.clone(),
+            from: self.from.clone(),
+            to: self.to.clone(),
+            limit: self.limit,
+            keys_only: self.keys_only,
+            reverse: self.reverse,
+            key_form: self.key_form,
+            consistency: source.consistency,
+            format: self.format,
+        })
+    }
 }

@@ -11,7 +11,7 @@ use quorate_kit::{
 use quorate_proto::reserved::PROGRESS_CURSOR_PREFIX;
 use serde_json::json;
 
-use super::place;
+use super::{place, topic::naming::known_partitions};
 use crate::args::{CursorCommand, Place};
 
 /// How old the oldest record is that is unacknowledged.
@@ -121,12 +121,20 @@ async fn set(
     output: Output,
 ) -> Result<(), Failure> {
     let to = change.to;
-    let old = find(client, log, name).await?;
+    let old = find(&client.single_logs(), log, name).await?;
     let mode = match shared {
         true => CursorMode::Shared,
         false => old.as_ref().map(CursorMode::of).unwrap_or_default(),
     };
     let cursor = client.change_cursor(log, name, &CursorChange { mode, ..change }, None).await?;
+    let partitions = known_partitions(client, log).await;
+    if partitions > 1 {
+        let answer = json!({ "name": name, "created": old.is_none(), "partitions": partitions });
+        let done = if old.is_none() { "created" } else { "changed" };
+        return output.answer_verbatim(&answer, || {
+            format!("{done} the cursor {name} in all {partitions} partitions of {log}\n")
+        });
+    }
     let mut answer = document(&cursor);
     answer["created"] = old.is_none().into();
     output.answer_verbatim(&answer, || {
@@ -151,12 +159,7 @@ async fn set(
 /// # Errors
 /// The cluster refuses it.
 pub async fn run(command: &CursorCommand, global: &Global, output: Output) -> Result<(), Failure> {
-    let client = match command {
-        CursorCommand::List { .. } | CursorCommand::Show { .. } => {
-            sdk::noticing_client(global, super::topic::notice::listener("lag", output))?
-        }
-        _ => sdk::client(global)?,
-    };
+    let client = sdk::client(global)?;
     let now = units::now_ms();
     match command {
         CursorCommand::List { log } => {

@@ -2,6 +2,7 @@
 
 use quorate_kit::{exit::Failure, options::Global, output::Output, sdk};
 
+use super::topic::naming::known_partitions;
 use crate::args::FenceArgs;
 
 /// Raises the writer epoch.
@@ -9,9 +10,18 @@ use crate::args::FenceArgs;
 /// # Errors
 /// The cluster refuses it.
 pub async fn run(args: &FenceArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let fenced = sdk::client(global)?.fence(&args.log, args.min_epoch, None).await?;
+    let client = sdk::client(global)?;
+    let fenced = client.fence(&args.log, args.min_epoch, None).await?;
     if args.epoch_only {
         return output.print(&format!("{}\n", fenced.writer_epoch));
+    }
+    let partitions = known_partitions(&client, &args.log).await;
+    if partitions > 1 {
+        let document =
+            serde_json::json!({ "writer_epoch": fenced.writer_epoch, "partitions": partitions });
+        return output.answer(&document, || {
+            format!("writer epoch {} in all {partitions} partitions\n", fenced.writer_epoch)
+        });
     }
     let document = serde_json::json!({
         "writer_epoch": fenced.writer_epoch,

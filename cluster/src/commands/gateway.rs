@@ -26,8 +26,9 @@ async fn serve(
     output: Output,
     runtime: &Runtime,
 ) -> Result<(), Failure> {
+    let for_http = &Global { names_topics: true, ..global.clone() };
     let http =
-        || quorate_gateway::run(&args.http, global, output, runtime.service(ServiceKind::Http));
+        || quorate_gateway::run(&args.http, for_http, output, runtime.service(ServiceKind::Http));
     let Some(address) = args.kafka.address else { return http().await };
     if args.http.listen.is_none() && args.http.http_certificate.is_some() {
         return Err(Failure::usage(

@@ -144,7 +144,7 @@ fn subcommands_with_cluster() -> Vec<String> {
 
 /// Runs a command that uses nodes, until it ends or is interrupted.
 fn online(
-    command: Command,
+    mut command: Command,
     (global, members): (Global, Option<Members>),
     output: Output,
 ) -> Result<Exit, Failure> {
@@ -178,10 +178,21 @@ fn online(
             Some(members) => members.complete(&global, about_members).await,
             None => global,
         };
-        let global = with_sites(&command, global)?;
-        let subject = topic::notice::Subject::of(&command);
-        let command = Box::pin(route(command, &global, output));
-        let work = topic::notice::around(subject, command, &global, output);
+        let named = topic::naming::Named::resolve(&mut command);
+        let global = Global { names_topics: named.means_topic, ..with_sites(&command, global)? };
+        let work = async {
+            match Box::pin(route(command, &global, output)).await {
+                Err(failure) => {
+                    Err(topic::missing::explain(failure, named.log.as_deref(), &global).await)
+                }
+                Ok(exit) => {
+                    if output.is_json() {
+                        topic::notice::print_as_json(output);
+                    }
+                    Ok(exit)
+                }
+            }
+        };
         if handles_interrupts { work.await } else { startup::until_interrupted(work).await }
     })
 }

@@ -1,6 +1,6 @@
 //! `quorate read` and `quorate tail`.
 
-use quorate_client::{Bookmark, Consistency, Endpoint, OnUnmet, ReadHeader, TailEvent};
+use quorate_client::{Bookmark, Consistency, Endpoint, OnTrimmed, OnUnmet, ReadHeader, TailEvent};
 use quorate_kit::{
     exit::Failure,
     options::Global,
@@ -14,8 +14,11 @@ use quorate_kit::{
 };
 use quorate_proto::v1::{ReadMethod, Role};
 
-use super::{place, topic::notice};
-use crate::args::{Place, ReadArgs, TailArgs};
+use super::{
+    place,
+    topic::{naming::is_partitioned, notice, records},
+};
+use crate::args::{Place, ReadArgs, TailArgs, TopicRecords};
 
 /// Runs `quorate read`.
 ///
@@ -25,7 +28,7 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     if args.follow {
         return tail(&following(args), global, output).await;
     }
-    let client = sdk::noticing_client(global, notice::listener("read", output))?;
+    let client = sdk::noticing_client(global, notice::listener(output))?;
     let consistency = match args.unconfirmed {
         true => Consistency::eventual().on_unmet(OnUnmet::ServeAndMark),
         false if args.no_wait => required(args.consistency, args.bookmark).on_unmet(OnUnmet::Fail),
@@ -46,14 +49,22 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     if let Some(n) = args.start.last {
         read = read.last(n);
     }
-    if let Some(end) = &args.to {
-        place::explain("stopping before", end, output);
-        read = read.to_offset(place::offset(whole_log, end).await?);
-    }
     if let Some(limit) = args.limit {
         read = read.max_records(limit);
     }
-    let mut reader = read.open().await?;
+    let opened = async {
+        if let Some(end) = &args.to {
+            place::explain("stopping before", end, output);
+            read = read.to_offset(place::offset(whole_log, end).await?);
+        }
+        read.open().await
+    };
+    let mut reader = match (opened.await, args.for_topic()) {
+        (Err(error), Some(args)) if is_partitioned(&error) => {
+            return records::read(&client, &args, output).await;
+        }
+        (opened, _) => opened?,
+    };
     if args.header {
         remark_header(reader.header(), Some(reader.endpoint()), output);
     }
@@ -81,6 +92,7 @@ fn following(args: &ReadArgs) -> TailArgs {
     }
     TailArgs {
         log: args.log.clone(),
+        partition: args.partition,
         start,
         limit: args.limit,
         consistency: args.consistency,
@@ -98,7 +110,7 @@ fn following(args: &ReadArgs) -> TailArgs {
 /// # Errors
 /// The cluster refuses it, or stdout can't be written to.
 pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let client = sdk::noticing_client(global, notice::listener("tail", output))?;
+    let client = sdk::noticing_client(global, notice::listener(output))?;
     let mut tail = client.tail(&args.log).consistency(required(args.consistency, args.bookmark));
     if let Some(start) = args.start.place() {
         place::explain("starting at", &start, output);
@@ -118,10 +130,14 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
     if args.compacted {
         tail = tail.compacted();
     }
-    if args.skip_trimmed {
-        tail = tail.on_trimmed(quorate_client::OnTrimmed::Skip);
-    }
-    let mut tailer = tail.open().await?;
+    let on_trimmed = if args.skip_trimmed { OnTrimmed::Skip } else { OnTrimmed::Fail };
+    let tail = tail.on_trimmed(on_trimmed);
+    let mut tailer = match (tail.open().await, args.for_topic()) {
+        (Err(error), Some(args)) if is_partitioned(&error) => {
+            return records::tail(&client, &args, output).await;
+        }
+        (opened, _) => opened?,
+    };
     if args.freshness {
         remark_header(tailer.header(), Some(tailer.endpoint()), output);
     }
@@ -143,6 +159,23 @@ pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<()
             Ok(_) => {}
             Err(error) => {
                 let next = tailer.next_offset();
+                // The log has gained partitions, which are read from their start.
+                if let Some(next_offset) =
+                    next.filter(|_| is_partitioned(&error) && args.node.is_none())
+                {
+                    let bookmark =
+                        Bookmark { incarnation: tailer.header().incarnation, next_offset };
+                    let tail = client.topics().tail(&args.log).from_bookmarks(vec![bookmark]);
+                    let tail = tail.consistency(args.consistency.into()).on_trimmed(on_trimmed);
+                    let rest = TopicRecords {
+                        topic: args.log.clone(),
+                        from: None,
+                        last: None,
+                        limit: Some(limit - writer.written()),
+                        format: args.format,
+                    };
+                    return records::follow(tail, &rest, output).await;
+                }
                 let failure = Failure::from(error);
                 return Err(match next {
                     Some(next) => failure.at(format!("at offset {next}")),

@@ -1,6 +1,8 @@
 //! Scheduled records on real nodes: the commands, a restart, a mirror and an archive.
 
-use quorate_client::{ErrorKind, schedule::When};
+use std::time::Duration;
+
+use quorate_client::{ErrorKind, Record, schedule::When};
 use serde_json::{Value, json};
 
 use crate::{
@@ -74,6 +76,38 @@ fn a_topic_keeps_one_record_of_an_id_and_is_not_deleted_while_it_waits() {
     });
     assert!(cluster.fails(&words("topic delete t --yes"), 1).contains("wait for it (21)"));
     assert_eq!(waiting(&cluster, "t").len(), 21);
+}
+
+#[test]
+fn concurrent_callers_leave_one_record_of_an_id() {
+    let cluster = Cluster::another(4);
+    cluster.ok(&words("topic create t --partitions 4"));
+    let later = When::After(Duration::from_secs(3600));
+    block_on(async {
+        let schedule = cluster.client().schedule("t");
+        for id in 0..20 {
+            let calls = ["cy", "ada", "bob", "abc"].map(|key| {
+                schedule.append(Record::new("x").with_key(key), later, Some(id.to_string().into()))
+            });
+            for scheduled in futures::future::join_all(calls).await {
+                scheduled.unwrap();
+            }
+        }
+    });
+    // A list shows each id once, so this counts the rows themselves.
+    let logs = cluster.json(&words("log list {t"));
+    let rows = logs["logs"].as_array().unwrap().iter().map(|log| log["table"]["keys"].as_u64());
+    assert_eq!(rows.sum::<Option<u64>>(), Some(20), "{logs}");
+}
+
+#[test]
+fn a_page_of_large_records_is_bounded_in_bytes() {
+    let cluster = Cluster::of(1);
+    cluster.ok(&words("topic create t --partitions 4"));
+    schedule(&cluster, "t --after 1d", &format!("{}\n", "x".repeat(500_000)).repeat(24));
+    let page = block_on(cluster.client().schedule("t").list_from("", 1000)).unwrap();
+    assert_eq!(page.records.len(), 9);
+    assert_eq!(waiting(&cluster, "t").len(), 24);
 }
 
 #[test]

@@ -344,7 +344,7 @@ fn an_expired_key_is_a_deletion_for_a_follower() {
 }
 
 #[test]
-fn a_longer_default_brings_back_expired_rows_only_while_expiry_is_off() {
+fn a_longer_default_brings_back_expired_rows_only_on_request() {
     let cluster = Cluster::of(1);
     let is_absent = |table: &str| !cluster.quorate(&["get", table, "k"]).status.success();
     for table in ["saved", "gone"] {
@@ -353,9 +353,10 @@ fn a_longer_default_brings_back_expired_rows_only_while_expiry_is_off() {
         ok(&cluster, &format!("put {table} k v"));
         cluster.wait("the row to expire", |_| is_absent(table));
     }
-    let saved = cluster.quorate(&words("log table-limits saved --default-ttl 1h --expiry on"));
-    let notes = text(&saved.stderr);
-    assert!(notes.contains("readable again") && !notes.contains("deleted"), "{notes}");
+    let refused = cluster.quorate(&words("log table-limits saved --default-ttl 1h"));
+    assert!(!refused.status.success() && text(&refused.stderr).contains("--revive"), "{refused:?}");
+    assert!(is_absent("saved"));
+    ok(&cluster, "log table-limits saved --default-ttl 1h --revive --expiry on");
     assert!(!is_absent("saved"));
 
     ok(&cluster, "log table-limits gone --expiry on");

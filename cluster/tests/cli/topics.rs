@@ -1,7 +1,9 @@
-//! `quorate topic`, and what commands on one log say about their topic.
+//! `quorate topic`, and what a topic's name means in other commands.
 
 mod advice;
+mod fences;
 mod keys;
+mod names;
 mod repeating;
 mod settings;
 mod tables;
@@ -9,10 +11,7 @@ mod whole;
 
 use serde_json::{Value, json};
 
-use crate::{
-    cluster::{Cluster, text},
-    kafka::harness::Gateway,
-};
+use crate::{cluster::Cluster, kafka::harness::Gateway};
 
 fn words(line: &str) -> Vec<&str> {
     line.split(' ').collect()
@@ -57,7 +56,7 @@ fn a_topic_is_managed_as_a_whole() {
     for log in ["orders", "orders/2"] {
         assert!(cluster.quorate_with(&["append", log], b"a\nb\nc\n").status.success());
     }
-    ok("cursor move orders billing --to 1");
+    ok("cursor move orders billing --to 1 --partition 0");
     cluster.commit_offset("orders/2", "audit", 3);
 
     let topic = json("topic describe orders");
@@ -85,7 +84,7 @@ fn compacted_keys_count_as_lag_in_a_partition_without_the_cursor() {
         ok(&format!("put t/1 {key} value"));
     }
     ok("log trim t/1 --before 3");
-    ok("cursor move t billing --to oldest");
+    ok("cursor move t billing --to oldest --partition 0");
     assert_eq!(cluster.json(&words("topic lag t"))["consumer_groups"][0]["lag"], 2);
 }
 
@@ -101,33 +100,11 @@ fn a_lost_partition_is_named_and_recreated_only_on_request() {
     assert_eq!(states(), json!(["ready", "ready", "lost", "ready"]));
     assert!(cluster.fails(&words("topic recreate t --partition 3"), 1).contains("not lost"));
 
-    cluster.ok(&words("log delete t --yes"));
+    cluster.ok(&words("log delete t --partition 0 --yes"));
     assert!(cluster.fails(&words("topic create t"), 1).contains("t --partition 0"));
     assert_eq!(cluster.json(&words("topic recreate t --all"))["recreated"], json!([0, 2]));
     assert_eq!(states(), json!(vec!["ready"; 4]));
     assert_eq!(cluster.ok(&words("get t kept")), "value\n");
-}
-
-#[test]
-fn commands_on_one_log_say_that_it_is_a_partition() {
-    let cluster = with_topic();
-    for command in ["read", "scan", "cursor list"] {
-        let said = |log: &str| text(&cluster.quorate(&words(&format!("{command} {log}"))).stderr);
-        assert_eq!(said("t").matches("partition 0 of the 4").count(), 1, "{command}");
-        assert_eq!(said("t/3"), "", "{command} names this partition on purpose");
-    }
-    for command in ["fence", "log describe", "log trim --before 0"] {
-        for (log, notice) in [("t", "partition 0 of the 4"), ("t/3", "partition 3 of the topic t")]
-        {
-            // A command does not wait long for its notice.
-            cluster.wait(&format!("the notice of {command} {log}"), |cluster| {
-                let output = cluster.quorate(&words(&format!("{command} {log}")));
-                output.status.success() && text(&output.stderr).contains(notice)
-            });
-        }
-    }
-    cluster.ok(&words("log create t/9"));
-    assert!(!text(&cluster.quorate(&words("read t/9")).stderr).contains("partition"));
 }
 
 #[test]

@@ -253,7 +253,7 @@ pub async fn delete(
     incarnation: Option<u64>,
     limit: Duration,
 ) -> Result<wire::DeleteLogResponse, Failure> {
-    let body = wire::DeleteLogRequest { name, incarnation };
+    let body = wire::DeleteLogRequest { name, incarnation, single_log: false };
     call(to, limit, move |logs| async move {
         Ok(logs.delete_log(request(body, limit)).await?.into_inner())
     })

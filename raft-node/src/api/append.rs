@@ -12,6 +12,7 @@ use quorate_state_machine::{
     outcome::{Appended, Outcome},
     planted,
     producers::{Counting, SEQUENCES},
+    topic,
     types::{Batch, GroupId, Incarnation, LogName, Offset, ProducerId, Sequence, WriterEpoch},
 };
 
@@ -42,14 +43,18 @@ fn any_part(
     let conditions = wire.conditions.take().unwrap_or_default();
     let (producer, counting) = conditions.producer.map(producer).transpose()?.unzip();
     let counting = counting.flatten();
-    let batch = match is_guard {
-        true => Batch::empty(),
+    let (batch, has_key) = match is_guard {
+        true => (Batch::empty(), false),
         false => {
             let intake = Intake { context, group };
             let for_table = conditions.table || !conditions.keys.is_empty();
             intake.check(Sent::appended(wire)?, || !for_table && intake.may_pack(&log))?
         }
     };
+    let needs_partition =
+        conditions.means_topic && (has_key || conditions.expected_offset.is_some());
+    let sole_partition =
+        conditions.sole_partition || needs_partition && topic::is_name(log.as_str());
     let keys = tables::conditions(conditions.table, conditions.keys)?;
     let part = AppendPart {
         log,
@@ -59,7 +64,7 @@ fn any_part(
         counting,
         incarnation: conditions.incarnation.map(Incarnation),
         keys,
-        sole_partition: conditions.sole_partition,
+        sole_partition,
         batch,
     };
     if planted::is("key_condition_outside_apply") {

@@ -128,7 +128,9 @@ pub struct Context {
     /// Refuses appends while disks are nearly full.
     pub disk: DiskAdmission,
     /// Passes calls on to other nodes.
-    pub relay: Relay,
+    pub relay: Arc<Relay>,
+    /// The topics that this node is changing.
+    pub topic_turns: super::topics::Turns,
     /// The copies that other leaders have counted.
     pub receipts: Receipts,
     /// The workers of the partitions that this node leads.

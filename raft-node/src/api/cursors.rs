@@ -5,8 +5,8 @@ use quorate_proto::v1::{
     AcknowledgeRequest, AcknowledgeResponse, Acknowledgement, ClaimRequest, ClaimResponse,
     CommitCursorRequest, CommitCursorResponse, CursorClaim, CursorCommit, CursorHold, CursorInfo,
     CursorJobs, CursorMode, CursorPlace, DeleteCursorRequest, DeleteCursorResponse,
-    DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan, LimitKind, MissedSpan,
-    OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
+    DescribeCursorsRequest, DescribeCursorsResponse, ErrorKind, HandedSpan, LimitKind, LogInfo,
+    MissedSpan, OffsetSpan, SetCursorRequest, SetCursorResponse, cursor_place::Place,
 };
 use quorate_state_machine::{
     access::PrincipalName,
@@ -31,6 +31,8 @@ use super::{
     idle_claims,
     limit_edits::{self, Unset},
     read, refill,
+    relay::Errand,
+    topics::{self, Whole},
 };
 use crate::observe::metrics::Name;
 
@@ -394,6 +396,12 @@ pub(super) async fn set(
     deadline: Deadline,
 ) -> Result<SetCursorResponse, ApiError> {
     let (group, id) = id(context, &request.log, &request.cursor, request.incarnation)?;
+    let asked = request.clone();
+    let topic = asked.means_topic.then_some(asked.log.as_str());
+    if topic.is_some() && matches!(asked.to.and_then(|to| to.place), Some(Place::Offset(_))) {
+        topics::refuse_several(context, &asked.log, "each has its own offsets")?;
+    }
+    let whole = Whole::begin(Errand::new(context, &caller, deadline), topic, &asked).await?;
     let to = request.to.map(|to| start(Some(to))).transpose()?;
     let hold = request.hold.map(|hold| Hold { bytes: hold.max_bytes, age_ms: hold.max_age_ms });
     let mode = mode(request.mode)?;
@@ -413,6 +421,13 @@ pub(super) async fn set(
     // Looked up first: after the change, a refusal without effect would be false.
     let replica = context.replicas.get(group)?;
     let (outcome, (incarnation, cursor)) = context.execute(group, command, deadline).await?;
+    let template = asked.clone();
+    let for_log = move |log: LogInfo| SetCursorRequest {
+        log: log.name,
+        incarnation: Some(log.incarnation),
+        ..template.clone()
+    };
+    whole.spread(Vec::new(), for_log).await?;
     // This node has applied the change.
     let view = replica.group().view()?;
     let described = match view.log(&log)? {
@@ -467,9 +482,19 @@ pub(super) async fn delete(
     deadline: Deadline,
 ) -> Result<DeleteCursorResponse, ApiError> {
     let (group, id) = id(context, &request.log, &request.cursor, request.incarnation)?;
+    let topic = request.means_topic.then_some(request.log.as_str());
+    let whole = Whole::begin(Errand::new(context, &caller, deadline), topic, &request).await?;
     let command = DeleteCursor { id };
     let (outcome, (incarnation, existed)) =
         context.execute(group, caller.asks(command), deadline).await?;
+    let template = request.clone();
+    let for_log = move |log: LogInfo| DeleteCursorRequest {
+        log: log.name,
+        incarnation: Some(log.incarnation),
+        ..template.clone()
+    };
+    let others = whole.spread(Vec::new(), for_log).await?;
+    let existed = existed || others.iter().any(|answer| answer.existed);
     let (position, stamp) = context.receipt(group, &outcome, incarnation);
     Ok(DeleteCursorResponse { existed, position, stamp })
 }

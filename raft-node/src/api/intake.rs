@@ -125,20 +125,21 @@ pub(super) struct Intake<'a> {
 }
 
 impl Intake<'_> {
-    /// Returns the batch to propose. `may_pack` tells whether its log can store packed batches, and
-    /// is called only if that matters.
+    /// Returns the batch to propose, and whether a record has a key. `may_pack` tells whether its log can store packed
+    /// batches, and is called only if that matters.
     pub(super) fn check(
         self,
         sent: Sent,
         may_pack: impl FnOnce() -> bool,
-    ) -> Result<Batch, ApiError> {
+    ) -> Result<(Batch, bool), ApiError> {
+        let mut has_key = false;
         let Sent { body, crc32c, size } = sent;
         let plain_bytes = body.plain_len();
         let mut batch = match &body {
-            Body::Plain(plain) => Batch::validate(plain.clone(), crc32c)?,
+            Body::Plain(plain) => Batch::validate_noting_keys(plain.clone(), crc32c, &mut has_key)?,
             Body::Packed(packed) => run_codec(unpacking_work(packed), || {
                 let plain = packed.unpack().map_err(invalid_packing)?;
-                Ok::<_, ApiError>(Batch::validate(plain, crc32c)?)
+                Ok::<_, ApiError>(Batch::validate_noting_keys(plain, crc32c, &mut has_key)?)
             })?,
         };
         let is_candidate = body
@@ -164,7 +165,7 @@ impl Intake<'_> {
         };
         self.context.metrics.add(Name::BatchBytes, "plain", plain_bytes as u64);
         self.context.metrics.add(Name::BatchBytes, "stored", stored_bytes as u64);
-        Ok(batch.sent_as(sent_bytes))
+        Ok((batch.sent_as(sent_bytes), has_key))
     }
 
     /// A follower or an overloaded node should not spend time on packing a batch that it refuses.

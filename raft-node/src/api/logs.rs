@@ -16,6 +16,7 @@ use quorate_state_machine::{
     limits, lineage,
     outcome::LogDescription,
     read::LogRange,
+    schedule::Refusal,
     types::{GroupId, Incarnation, LogName, Offset, WriterEpoch},
 };
 
@@ -27,6 +28,7 @@ use super::{
     read,
     relay::{Errand, Listed, Listing, MAX_ANSWER_BYTES},
     retention, tables,
+    topics::{self, Whole},
 };
 use crate::{raft::group::Role, read::consistency::Provenance, runtime};
 
@@ -85,9 +87,10 @@ pub(super) async fn create(
     let attributes = attributes.map(attributes::from_wire).transpose()?;
     let guard =
         super::partition_guard::check(context, &caller, &name, attributes.as_ref(), deadline);
-    Box::pin(guard).await?;
+    let writer_epoch = Box::pin(guard).await?;
     let if_absent = request.if_absent;
-    let command = CreateLog { name, if_absent, read_level, retention, table, attributes };
+    let command =
+        CreateLog { name, if_absent, read_level, retention, table, attributes, writer_epoch };
     let (outcome, (log, created)) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(CreateLogResponse { log: Some(info(group, &log)), created, position, stamp })
@@ -100,6 +103,11 @@ pub(super) async fn delete(
     deadline: Deadline,
 ) -> Result<DeleteLogResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
+    let topic = (!request.single_log).then_some(request.name.as_str());
+    let whole = Whole::begin(Errand::new(context, &caller, deadline), topic, &request).await?;
+    if let Some(answer) = whole.delete(request.incarnation).await? {
+        return Ok(answer);
+    }
     let command = DeleteLog { name, incarnation: request.incarnation.map(Incarnation) };
     let (outcome, _) = context.execute(group, caller.asks(command), deadline).await?;
     // A position of the deleted log would be refused, and could not show that it is gone.
@@ -114,6 +122,9 @@ pub(super) async fn trim(
     deadline: Deadline,
 ) -> Result<TrimLogResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
+    if !request.single_log {
+        topics::refuse_several(context, &request.name, "each has its own offsets")?;
+    }
     let command = TrimLog {
         name,
         before: Offset(request.before_offset),
@@ -156,21 +167,38 @@ pub(super) async fn fence(
     deadline: Deadline,
 ) -> Result<FenceResponse, ApiError> {
     let (name, group) = context.locate(&request.log)?;
-    let command = Fence {
-        name,
-        min_epoch: request.min_epoch.map(WriterEpoch),
-        incarnation: request.incarnation.map(Incarnation),
-    };
-    let (outcome, (incarnation, epoch)) =
-        context.execute(group, caller.asks(command), deadline).await?;
-    let (position, stamp) = context.receipt(group, &outcome, incarnation);
-    Ok(FenceResponse {
-        writer_epoch: epoch.0,
-        incarnation: outcome.shown.unwrap_or(incarnation).0,
-        next_offset: outcome.next_offset.0,
-        position,
-        stamp,
-    })
+    let errand = Errand::new(context, &caller, deadline);
+    let whole = Whole::begin(errand, Some(&request.log), &request).await?;
+    whole
+        .refuse_waiting(|log, schedule, records| Refusal::Stranded { log, schedule, records })
+        .await?;
+    let mut min_epoch =
+        request.min_epoch.max(whole.highest_epoch().map(|epoch| epoch.saturating_add(1)));
+    let mut is_first_pass = true;
+    // A writer has one epoch for all partitions, so the passes continue until they agree.
+    loop {
+        let command = Fence {
+            name: name.clone(),
+            min_epoch: min_epoch.map(WriterEpoch),
+            incarnation: request.incarnation.map(Incarnation),
+        };
+        let fenced = context.execute(group, caller.asks(command), deadline).await;
+        let (outcome, (incarnation, epoch)) = fenced
+            .map_err(|error| if is_first_pass { error } else { error.of_unknown_effect() })?;
+        let highest = whole.spread_epoch(epoch.0).await?;
+        if highest == epoch.0 {
+            let (position, stamp) = context.receipt(group, &outcome, incarnation);
+            return Ok(FenceResponse {
+                writer_epoch: epoch.0,
+                incarnation: outcome.shown.unwrap_or(incarnation).0,
+                next_offset: outcome.next_offset.0,
+                position,
+                stamp,
+            });
+        }
+        min_epoch = Some(highest);
+        is_first_pass = false;
+    }
 }
 
 pub(super) async fn end_producer(
@@ -201,7 +229,16 @@ pub(super) async fn set_read_level(
         read_level: read::read_level(request.read_level)?,
         incarnation: request.incarnation.map(Incarnation),
     };
+    let errand = Errand::new(context, &caller, deadline);
+    let whole = Whole::begin(errand, Some(&request.name), &request).await?;
     let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
+    let read_level = request.read_level;
+    let for_log = move |log: LogInfo| SetReadLevelRequest {
+        name: log.name,
+        incarnation: Some(log.incarnation),
+        read_level,
+    };
+    whole.spread(Vec::new(), for_log).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(SetReadLevelResponse { position, stamp, log: Some(info(group, &log)) })
 }

@@ -13,6 +13,7 @@
 //! - `topic_shares`, `kafka_gateways`: what `recent` reports about topics and Kafka gateways.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `assignments`: which worker should claim a partition; `rosters`: the workers that have asked.
+//! - `topics`: passes a change that names a topic on to all its partitions.
 //! - `partition_guard`: keeps other logs out of the places of a topic's partitions.
 //! - `split_guard`: which logs a split must not separate.
 //! - `salvage`: what a salvaged node refuses; `disk_space` and `storage_quota`: what a full disk and a full quota do.
@@ -80,5 +81,6 @@ pub mod submitted;
 mod tables;
 mod tick;
 pub mod topic_shares;
+pub mod topics;
 #[cfg(feature = "planted")]
 mod torn_batch;

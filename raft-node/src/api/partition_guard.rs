@@ -1,4 +1,5 @@
 //! Refuses to create an unrelated log under the name of a topic's missing partition, where it would block the repair.
+//! A log that is created as that partition gets the topic's writer epoch.
 //!
 //! Another log of the topic is the witness, and may be in another group, so apply can't decide this. If that group has no
 //! majority, any of its replicas answers. If none does, the log is created: most names belong to no topic, and their
@@ -12,8 +13,9 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     attributes::Attributes,
+    level::FormatLevel,
     store::ReadView,
-    types::{GroupId, LogName},
+    types::{GroupId, LogName, WriterEpoch},
 };
 
 use super::{
@@ -70,43 +72,46 @@ impl Place<'_> {
     }
 }
 
-/// Checks the creation of a log with these attributes.
+/// Checks the creation of a log with these attributes, and returns the writer epoch that it begins with.
 pub(super) async fn check(
     context: &Context,
     caller: &Caller,
     name: &LogName,
     attributes: Option<&Attributes>,
     deadline: Deadline,
-) -> Result<(), ApiError> {
+) -> Result<Option<WriterEpoch>, ApiError> {
     let (topic, index) = topics::split_name(name.as_str()).unwrap_or((name.as_str(), 0));
     let mark = if index == 0 { ID } else { PARTITION_OF };
     let is_marked = attributes.is_some_and(|all| all.entries().contains_key(mark));
-    if is_marked || !topics::is_topic_name(topic) {
-        return Ok(());
+    let lookup = Lookup { context, caller, deadline };
+    if !topics::is_topic_name(topic) || is_marked && index == 0 {
+        return Ok(None);
+    }
+    if is_marked {
+        return lookup.epoch_of(topic, name).await;
     }
     let place = Place { topic, index };
     let witness = place.witness();
-    let lookup = Lookup { context, caller, deadline };
     // Apply answers for a log that exists.
     if matches!(lookup.find(name.as_str(), Level::Eventual).await, Ok(Some(_))) {
-        return Ok(());
+        return Ok(None);
     }
     let reserves = |log: &LogInfo| place.is_reserved_by(log);
     let seen = lookup.find(&witness, Level::Eventual).await.ok().flatten().filter(reserves);
     // Nearly every name could be that of a partition 0, so those wait for no quorum without a reason.
     if index == 0 && seen.is_none() {
-        return Ok(());
+        return Ok(None);
     }
     let found = lookup.find(&witness, Level::Linearizable).await.unwrap_or(seen).filter(reserves);
-    let Some(found) = found else { return Ok(()) };
+    let Some(found) = found else { return Ok(None) };
     // A relayed lookup has the caller's permissions, and the answer must not depend on where the group runs.
     if !context.access.may_see(context, caller, &witness)? {
-        return Ok(());
+        return Ok(None);
     }
     // This replica may have been behind. Without a majority, the creation would fail too.
     let (_, group) = context.locate(name.as_str())?;
     match read::view(context, group, None, deadline).await?.state.log(name)? {
-        Some(_) => Ok(()),
+        Some(_) => Ok(None),
         None => Err(place.refusal(&found)),
     }
 }
@@ -118,6 +123,30 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
+    /// A topic counts a partition before that is created. So a fence that this read doesn't show covers the partition.
+    async fn epoch_of(
+        &self,
+        topic: &str,
+        partition: &LogName,
+    ) -> Result<Option<WriterEpoch>, ApiError> {
+        let (_, group) = self.context.locate(partition.as_str())?;
+        if self.context.replicas.get(group)?.group().state().level() < FormatLevel::V0_11 {
+            return Ok(None);
+        }
+        match self.find(topic, Level::Linearizable).await {
+            Ok(first) => Ok(first.and_then(|log| log.writer_epoch).map(WriterEpoch)),
+            // Only a new topic is created by a caller that can't see it.
+            Err(error) if error.0.kind() == ErrorKind::NotAllowed => Ok(None),
+            Err(error) => {
+                let message = format!(
+                    "no log was created, because its topic can't be read: {}",
+                    error.0.message
+                );
+                Err(ApiError::of(ErrorKind::Unavailable, message))
+            }
+        }
+    }
+
     /// The log with this name. An error means that it is unknown whether there is one.
     async fn find(&self, log: &str, level: Level) -> Result<Option<LogInfo>, ApiError> {
         let context = self.context;

@@ -1,8 +1,10 @@
 //! Changes a log's retention.
 
+use quorate_client::topic::settings::{RETENTION_BYTES, RETENTION_MS};
 use quorate_proto::v1::{self as wire, LimitKind, SetRetentionRequest, SetRetentionResponse};
 use quorate_state_machine::{
     command::{ChangeRetention, RetentionEdits, SetRetention},
+    edit::Edit,
     retention::{OnFull, Retention},
     types::{Incarnation, Offset},
 };
@@ -13,6 +15,8 @@ use super::{
     errors::ApiError,
     limit_edits::{self, Unset},
     logs, read,
+    relay::Errand,
+    topics::{self, Whole},
 };
 
 const LIMITS: [LimitKind; 6] = [
@@ -113,11 +117,24 @@ pub(super) async fn set(
         request.retention.is_some_and(|it| it.on_full() != wire::OnFull::Unspecified);
     let change = ChangeRetention {
         name: name.clone(),
-        edits: edits(given, request.unset)?,
+        edits: edits(given, request.unset.clone())?,
         is_whole: states_on_full && !has_unset,
         cleanup: None,
         incarnation,
     };
+    let topic = (!request.single_log).then_some(request.name.as_str());
+    if request.dry_run && topic.is_some() {
+        topics::refuse_several(context, &request.name, "a preview has the offsets of one")?;
+    }
+    let whole = Whole::begin(Errand::new(context, &caller, deadline), topic, &request).await?;
+    let is_named = |edit: Edit| !merges || edit != Edit::Keep;
+    let settings =
+        [(RETENTION_MS, change.edits.max_age_ms), (RETENTION_BYTES, change.edits.max_bytes)];
+    let declared: Vec<&str> =
+        settings.into_iter().filter_map(|(name, edit)| is_named(edit).then_some(name)).collect();
+    if !declared.is_empty() {
+        whole.refuse_thresholds()?;
+    }
     // Linearizable, so that it reports or trims exactly what was acknowledged.
     let before = read::view(context, group, None, deadline).await?;
     let old = before.state.log(&name)?;
@@ -158,6 +175,13 @@ pub(super) async fn set(
         false => caller.asks(SetRetention { name, retention, incarnation }),
     };
     let (outcome, log) = context.execute(group, command, deadline).await?;
+    let asked = request.clone();
+    let for_log = move |log: wire::LogInfo| SetRetentionRequest {
+        name: log.name,
+        incarnation: Some(log.incarnation),
+        ..asked.clone()
+    };
+    whole.spread(declared, for_log).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     let first_kept_offset = first_kept.unwrap_or(Offset(0)).max(log.start_offset).0;
     Ok(SetRetentionResponse {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use quorate_proto::{
     route::LOCK_PREFIX,
+    schedules,
     v1::{self as wire, log_service_server::LogService},
 };
 use quorate_state_machine::{
@@ -275,10 +276,15 @@ needs! {
     wire::AssignPartitionRequest => Read on log;
 }
 
-/// Whoever may take a lock may create it again. Apply checks that the log has nothing but a lock's defaults.
+/// Whoever may append to a log may create its schedule. Whoever may take a lock may create it again.
+/// Apply checks that the log has nothing but a lock's defaults.
 impl Needs for wire::CreateLogRequest {
     fn needs<'a>(&'a self, needs: &mut Vec<Need<'a>>) {
-        needs.push((Action::Create, Some(self.name.as_str())));
+        let is_schedule = self.table.is_some_and(|limits| limits.schedule);
+        needs.push(match schedules::target_of(&self.name).filter(|_| is_schedule) {
+            Some(target) => (Action::Append, Some(target)),
+            None => (Action::Create, Some(self.name.as_str())),
+        });
     }
 
     fn instead(&self) -> Option<Action> {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use prost::Message;
+use quorate_client::topic::settings::DELETE_RETENTION_MS;
 use quorate_proto::v1::{self as wire, LimitKind};
 use quorate_state_machine::{
     command::{
@@ -21,7 +22,10 @@ use super::{
     context::{Context, Deadline},
     errors::ApiError,
     limit_edits::{self, Unset},
-    logs, retention,
+    logs,
+    relay::Errand,
+    retention,
+    topics::Whole,
 };
 
 /// Whether a part has only conditions.
@@ -141,6 +145,9 @@ pub(super) async fn set_limits(
         return Err(ApiError::invalid("`unset` can't be combined with `expiry` or `cleanup`"));
     }
     let incarnation = request.incarnation.map(Incarnation);
+    let asked = request.clone();
+    let topic = (!asked.single_log).then_some(asked.name.as_str());
+    let whole = Whole::begin(Errand::new(context, &caller, deadline), topic, &asked).await?;
     let (outcome, log) = if let Some(on) = request.expiry {
         if request.cleanup.is_some() {
             return Err(ApiError::invalid("`expiry` and `cleanup` need a request each"));
@@ -173,6 +180,7 @@ pub(super) async fn set_limits(
             keep_deletions_ms: unset.edit(LimitKind::KeepDeletions, given.keep_deletions_ms)?,
             default_ttl_ms: unset.edit(LimitKind::DefaultTtl, given.default_ttl_ms)?,
             is_whole,
+            revive: request.revive,
             incarnation,
         };
         let (outcome, (log, _)) = context.execute(group, caller.asks(command), deadline).await?;
@@ -181,6 +189,19 @@ pub(super) async fn set_limits(
         let command = SetTableLimits { name, limits, incarnation };
         context.execute(group, caller.asks(command), deadline).await?
     };
+    let is_unset =
+        |unset: &wire::UnsetLimits| unset.limits().any(|it| it == LimitKind::KeepDeletions);
+    let names_deletions = asked
+        .unset
+        .as_ref()
+        .is_some_and(|unset| is_unset(unset) || given.keep_deletions_ms.is_some());
+    let template = asked.clone();
+    let for_log = move |log: wire::LogInfo| wire::SetTableLimitsRequest {
+        name: log.name,
+        incarnation: Some(log.incarnation),
+        ..template.clone()
+    };
+    whole.spread(Vec::from_iter(names_deletions.then_some(DELETE_RETENTION_MS)), for_log).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(wire::SetTableLimitsResponse { position, stamp, log: Some(logs::info(group, &log)) })
 }

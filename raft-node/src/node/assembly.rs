@@ -329,10 +329,11 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
         disk: DiskAdmission { reserve: settings.reserve.clone(), builds: host.builds().clone() },
         levels: Arc::new(Levels::new(peer_facts.clone(), first.group().clone())),
         placement: placement.clone(),
-        relay: Relay::new(
+        relay: Arc::new(Relay::new(
             settings.relays.then(|| settings.peer_options.dialer.clone()),
             settings.inflight_bytes,
-        ),
+        )),
+        topic_turns: Default::default(),
         peer_facts,
         archive: ArchiveReads::new(archive),
         repair,

@@ -22,6 +22,7 @@ pub(crate) fn create(log: &str) -> Command {
         retention: None,
         table: None,
         attributes: None,
+        writer_epoch: None,
     }
     .into()
 }

@@ -62,6 +62,7 @@ fn create(log: usize) -> Command {
         retention: None,
         table: None,
         attributes: None,
+        writer_epoch: None,
     })
 }
 

@@ -179,6 +179,7 @@ impl Cluster {
             retention: None,
             table: None,
             attributes: None,
+            writer_epoch: None,
         }));
         let (answer, outcome) = oneshot::channel();
         let done = move |result| drop(answer.send(result));

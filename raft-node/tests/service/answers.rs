@@ -45,7 +45,12 @@ async fn every_answer_states_which_state_it_shows() {
     let leader = cluster.leader().await;
     let incarnation = create(&mut cluster.logs(leader), "a").await;
     append(&mut cluster.logs(leader), "a", &["0", "1", "2"]).await;
-    let trim = TrimLogRequest { name: "a".to_owned(), before_offset: 1, incarnation: None };
+    let trim = TrimLogRequest {
+        name: "a".to_owned(),
+        before_offset: 1,
+        incarnation: None,
+        single_log: false,
+    };
     let done = cluster.logs(leader).trim_log(trim).await.unwrap().into_inner();
     for n in 0..3 {
         let logs = &mut cluster.logs(n);
@@ -109,7 +114,7 @@ async fn a_deletion_is_seen_by_its_own_position() {
     let cluster = Cluster::start(3, "").await;
     let leader = cluster.leader().await;
     create(&mut cluster.logs(leader), "a").await;
-    let delete = DeleteLogRequest { name: "a".to_owned(), incarnation: None };
+    let delete = DeleteLogRequest { name: "a".to_owned(), incarnation: None, single_log: false };
     let deleted = cluster.logs(leader).delete_log(delete).await.unwrap().into_inner();
     for n in 0..3 {
         let asked = || Consistency {

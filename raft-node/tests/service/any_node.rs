@@ -150,7 +150,8 @@ async fn a_forwarded_stream_keeps_its_order_and_tells_the_truth_when_the_leader_
     let stream = cluster.logs(follower).append_stream(UnboundedReceiverStream::new(unsent)).await;
     let mut answers = stream.expect("a stream").into_inner();
     (0..IN_FLIGHT).for_each(|tag| requests.send(numbered("a", tag)).unwrap());
-    let (mut acknowledged, mut unknown) = (Vec::new(), Vec::new());
+    let mut acknowledged = Vec::new();
+    let mut unknown = Vec::new();
     for tag in 0.. {
         let answer = answers.next().await.expect("the stream stays open").expect("an answer");
         assert_eq!(answer.tag, tag);

@@ -82,7 +82,11 @@ async fn appends_and_their_conditions() {
     assert_eq!(values, ["0", "1", "2", "3", "4", "5"]);
 
     // A log that is deleted and created again is a new log.
-    let delete = DeleteLogRequest { name: "a".to_owned(), incarnation: Some(incarnation) };
+    let delete = DeleteLogRequest {
+        name: "a".to_owned(),
+        incarnation: Some(incarnation),
+        single_log: false,
+    };
     logs.delete_log(delete).await.unwrap();
     let reborn = create(logs, "a").await;
     assert_ne!(reborn, incarnation);

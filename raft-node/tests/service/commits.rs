@@ -53,7 +53,12 @@ async fn a_reader_commits_and_deletes_and_an_operator_moves() {
     assert_eq!(shown().await, Some((99, 6, 3, 0)));
 
     let delete = async |caller, cursor: &str| {
-        let request = DeleteCursorRequest { log: log(), cursor: cursor.into(), incarnation: None };
+        let request = DeleteCursorRequest {
+            log: log(),
+            cursor: cursor.into(),
+            incarnation: None,
+            means_topic: false,
+        };
         logs().delete_cursor(by(caller, request)).await.err().map(|why| detail(&why).kind())
     };
     assert_eq!(delete("guest", "billing").await, Some(ErrorKind::NotAllowed));

@@ -19,9 +19,14 @@ async fn produce(logs: &mut Logs, keys: &[&str], value_bytes: usize) {
 }
 
 async fn trim(logs: &mut Logs, before_offset: u64) {
-    logs.trim_log(TrimLogRequest { name: LOG.into(), before_offset, incarnation: None })
-        .await
-        .unwrap();
+    logs.trim_log(TrimLogRequest {
+        name: LOG.into(),
+        before_offset,
+        incarnation: None,
+        single_log: false,
+    })
+    .await
+    .unwrap();
 }
 
 /// Compaction has kept the offsets 1, 2 and 5. The log has offset 6.

@@ -269,7 +269,8 @@ async fn elections_and_deletes_go_on_while_all_disks_are_full() {
     let old = cluster.leader().await;
     cluster.kill(old);
     let logs = &mut cluster.logs(cluster.leader().await);
-    let delete = DeleteLogRequest { name: "unwanted".to_owned(), incarnation: None };
+    let delete =
+        DeleteLogRequest { name: "unwanted".to_owned(), incarnation: None, single_log: false };
     logs.delete_log(delete).await.expect("a delete needs no space");
     for n in (0..3).filter(|n| *n != old) {
         let gone = read(&mut cluster.logs(n), all("unwanted", Level::Linearizable)).await;
@@ -330,7 +331,7 @@ async fn a_delete_frees_a_full_disk_although_the_snapshot_has_its_files() {
         runtime::sleep(Duration::from_millis(50)).await;
     }
     append_until_full(&cluster).await;
-    let delete = DeleteLogRequest { name: "old".to_owned(), incarnation: None };
+    let delete = DeleteLogRequest { name: "old".to_owned(), incarnation: None, single_log: false };
     cluster.logs(0).delete_log(delete).await.expect("a delete needs no space");
     append_until_taken(&cluster, "last").await;
 }
@@ -373,7 +374,7 @@ async fn append_to_old(cluster: &Cluster, megabytes: usize) {
 }
 
 async fn delete_old(cluster: &Cluster) {
-    let delete = DeleteLogRequest { name: "old".to_owned(), incarnation: None };
+    let delete = DeleteLogRequest { name: "old".to_owned(), incarnation: None, single_log: false };
     cluster.logs(cluster.leader().await).delete_log(delete).await.expect("it needs no space");
 }
 

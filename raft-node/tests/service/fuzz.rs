@@ -94,6 +94,7 @@ fn seeds() -> Vec<Bytes> {
             keys: Default::default(),
             table: Default::default(),
             sole_partition: true,
+            means_topic: false,
         }),
         ..Default::default()
     };

@@ -116,7 +116,12 @@ async fn each_read_of_a_stream_gets_its_own_answer() {
     for few in stored.chunks(3) {
         append(logs, "a", &few.iter().map(String::as_str).collect::<Vec<_>>()).await;
     }
-    let trim = TrimLogRequest { name: "a".to_owned(), before_offset: 10, incarnation: None };
+    let trim = TrimLogRequest {
+        name: "a".to_owned(),
+        before_offset: 10,
+        incarnation: None,
+        single_log: false,
+    };
     let trimmed = logs.trim_log(trim).await.expect("a trim").into_inner().position;
     for n in 0..3 {
         let mut lane = Lane::open(&mut cluster.logs(n)).await;

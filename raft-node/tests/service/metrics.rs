@@ -87,7 +87,11 @@ async fn retention_cursors_and_ack_levels_are_measured() {
         let set = || client.set_cursor(log, "c", CursorMode::Ordered, None, None);
         until(TIMEOUT, set).await.expect("a cursor");
     }
-    let delete = quorate_proto::v1::DeleteLogRequest { name: "deleted".into(), incarnation: None };
+    let delete = quorate_proto::v1::DeleteLogRequest {
+        name: "deleted".into(),
+        incarnation: None,
+        single_log: false,
+    };
     logs.delete_log(delete).await.expect("it is there");
     for level in [AckLevel::Quorum, AckLevel::All, AckLevel::All, AckLevel::AllApplied] {
         client.with_acknowledgement(level).append("a", ["x", "y"]).await.expect("an append");

@@ -167,7 +167,9 @@ async fn no_unrelated_log_takes_the_name_of_a_missing_partition() {
 
     set_attributes(&mut logs, "t", &[(ID, "id"), (PARTITIONS, "4"), (DELETING, "true")]).await;
     create(&mut logs, "t/2").await;
-    logs.delete_log(DeleteLogRequest { name: "t".into(), incarnation: None }).await.unwrap();
+    logs.delete_log(DeleteLogRequest { name: "t".into(), incarnation: None, single_log: false })
+        .await
+        .unwrap();
     refused(create_table(&mut logs, "t", &[]).await, ErrorKind::Conflict);
     create_table(&mut logs, "t", &[(ID, "id")]).await.expect("partition 0");
 }

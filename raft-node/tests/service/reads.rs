@@ -32,7 +32,12 @@ async fn reads_start_at_an_offset_at_a_time_or_near_the_end() {
     let beyond = refused(read(logs, from("a", From::Offset(6))).await, ErrorKind::OutOfRange);
     assert_eq!(beyond.next_offset, Some(5));
 
-    let trim = TrimLogRequest { name: "a".to_owned(), before_offset: 1, incarnation: None };
+    let trim = TrimLogRequest {
+        name: "a".to_owned(),
+        before_offset: 1,
+        incarnation: None,
+        single_log: false,
+    };
     assert_eq!(logs.trim_log(trim).await.unwrap().into_inner().start_offset, 1);
     let below = refused(read(logs, from("a", From::Offset(0))).await, ErrorKind::Trimmed);
     assert_eq!(below.start_offset, Some(1));

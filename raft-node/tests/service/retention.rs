@@ -114,7 +114,12 @@ async fn a_full_log_refuses_appends_until_a_change_names_that() {
     let status = append_if(logs, "queue", &["c"], Default::default()).await.expect_err("full");
     let error = detail(&status);
     assert_eq!((error.kind(), error.effect()), (ErrorKind::LogFull, Effect::None), "{error:?}");
-    let trim = TrimLogRequest { name: "queue".to_owned(), before_offset: 1, incarnation: None };
+    let trim = TrimLogRequest {
+        name: "queue".to_owned(),
+        before_offset: 1,
+        incarnation: None,
+        single_log: false,
+    };
     logs.trim_log(trim).await.expect("room");
     append(logs, "queue", &["c"]).await;
 

@@ -241,7 +241,7 @@ async fn a_deleted_log_frees_its_part_of_shared_segments() {
     let before = used(".seg").await;
     assert!(before >= 2 * LOG_BYTES, "segments have only {before} bytes");
 
-    let delete = DeleteLogRequest { name: logs[0].clone(), incarnation: None };
+    let delete = DeleteLogRequest { name: logs[0].clone(), incarnation: None, single_log: false };
     cluster.logs(0).delete_log(delete).await.expect("a delete");
     // What stays is the other log, and the segment that the Raft log is writing.
     let freed = async || {
@@ -277,7 +277,7 @@ async fn a_stalled_read_keeps_only_what_it_needs() {
     let request = all(&logs[1], Level::Linearizable);
     let mut stalled = cluster.logs(0).read(request).await.expect("a read").into_inner();
     let delete = async |name: &String| {
-        let request = DeleteLogRequest { name: name.clone(), incarnation: None };
+        let request = DeleteLogRequest { name: name.clone(), incarnation: None, single_log: false };
         cluster.logs(0).delete_log(request).await.expect("a delete");
     };
 

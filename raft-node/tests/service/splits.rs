@@ -139,7 +139,11 @@ async fn offsets_producers_epochs_and_positions_continue_in_the_new_group() {
         // Only the leader accepts it.
         let _ = cluster
             .logs(n)
-            .delete_log(DeleteLogRequest { name: moves.clone(), incarnation: None })
+            .delete_log(DeleteLogRequest {
+                name: moves.clone(),
+                incarnation: None,
+                single_log: false,
+            })
             .await;
     }
     sdk(&cluster).create_log(&moves, false).await.unwrap();

@@ -163,7 +163,12 @@ async fn requests_past_a_limit_are_refused_by_name() {
 async fn rows_outlive_their_records_and_a_restart() {
     let (mut cluster, mut logs) = table(1, "").await;
     put_large(&mut logs, 1).await;
-    let trim = TrimLogRequest { name: LOG.into(), before_offset: 12, incarnation: None };
+    let trim = TrimLogRequest {
+        name: LOG.into(),
+        before_offset: 12,
+        incarnation: None,
+        single_log: false,
+    };
     logs.trim_log(trim).await.expect("a trim");
     cluster.stop(0).await;
     cluster.run(0);
@@ -184,7 +189,8 @@ async fn batches_that_were_trimmed_since_a_verification_began_are_not_damage() {
     for key in ["a", "b", "c"] {
         logs.append(put([(key.to_owned(), vec![1])], Vec::new())).await.expect("an append");
     }
-    let trim = TrimLogRequest { name: LOG.into(), before_offset: 2, incarnation: None };
+    let trim =
+        TrimLogRequest { name: LOG.into(), before_offset: 2, incarnation: None, single_log: false };
     logs.trim_log(trim).await.expect("a trim");
     let found = logs.get_keys(get(["a".to_owned()])).await.expect("a row").into_inner();
     let incarnation = found.header.expect("a header").incarnation;

@@ -120,7 +120,13 @@ async fn a_trim_a_deletion_and_a_close_concern_only_their_own_tail() {
     logs.trim_log(trim).await.unwrap();
     assert_eq!(tails.message(0).await.header.unwrap().start_offset, 1);
 
-    logs.delete_log(DeleteLogRequest { name: "deleted".into(), incarnation: None }).await.unwrap();
+    logs.delete_log(DeleteLogRequest {
+        name: "deleted".into(),
+        incarnation: None,
+        single_log: false,
+    })
+    .await
+    .unwrap();
     assert_eq!(tails.answer(1).await, Err(ErrorKind::LogNotFound));
 
     // The refusal shows that the node has read the request.

@@ -141,7 +141,8 @@ async fn tails_notice_that_their_log_was_trimmed_or_created_again() {
         assert_eq!(detail(&early).kind(), ErrorKind::Trimmed);
 
         // A new log has the same name. Neither tail continues in it.
-        let delete = DeleteLogRequest { name: "a".to_owned(), incarnation: None };
+        let delete =
+            DeleteLogRequest { name: "a".to_owned(), incarnation: None, single_log: false };
         logs.delete_log(delete).await.unwrap();
         create(logs, "a").await;
         let done = append(logs, "a", &["new 0", "new 1", "new 2", "new 3", "new 4"]).await;

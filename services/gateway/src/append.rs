@@ -23,7 +23,7 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("POST", "/v1/logs/{name}/records", |i| Box::pin(append(i)))
-        .query(&["format", "key_field", "ack", "receipt", "at_least_once"])
+        .per_partition(&["partition", "format", "key_field", "ack", "receipt", "at_least_once"])
         .headers(&[
             EXPECTED_OFFSET,
             WRITER_EPOCH,

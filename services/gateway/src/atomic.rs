@@ -57,9 +57,8 @@ struct Part<'a> {
     /// The log must be a table.
     #[serde(default)]
     table: bool,
-    /// The log's name means all partitions of a table.
-    #[serde(default)]
-    topic: bool,
+    /// `true`: the log's name means all partitions of a table. `false`: it means only partition 0.
+    topic: Option<bool>,
     #[serde(default)]
     keys: Vec<KeyCondition>,
 }
@@ -88,6 +87,10 @@ enum Name {
 }
 
 impl<'a> Part<'a> {
+    fn means_topic(&self) -> bool {
+        self.topic == Some(true)
+    }
+
     /// The JSON of its records. `None`: it has only key conditions.
     fn records(&self) -> Option<&'a str> {
         let text = self.records.map_or("[]", RawValue::get);
@@ -191,13 +194,14 @@ fn parse(
     let body = body::text(body)?;
     let Request { parts, acknowledgements } = body::parse(&body, shape::PARTS, "an atomic append")?;
     let logs = parts.iter().map(|part| part.log.clone()).collect();
-    let is_single_topic = matches!(&parts[..], [part] if part.topic) && acknowledgements.is_empty();
+    let is_single_topic =
+        matches!(&parts[..], [part] if part.means_topic()) && acknowledgements.is_empty();
     let repeatable = key.is_some()
         || parts.iter().all(|part| part.producer.is_some() || part.records().is_none());
     let write = |part: Part<'_>| -> Result<Write, Problem> {
         let producer = producer(&part, key).map_err(Problem::invalid)?;
         // Unlike a producer's sequence, a key is valid in every partition.
-        let topic_key = key.filter(|_| part.topic);
+        let topic_key = key.filter(|_| part.means_topic());
         let options = AppendOptions {
             expected_offset: part.expected_offset,
             writer_epoch: part.writer_epoch,
@@ -210,13 +214,14 @@ fn parse(
         let table = client.table(&part.log);
         let mut write = match topic_key {
             Some(_) => table.look_up_partitions().write(),
-            None if part.topic => table.write(),
+            None if part.means_topic() => table.write(),
             None => table.partition(0).write(),
         };
         if let Some(records) = part.records() {
             let batch = content.batch(body.slice_ref(records.as_bytes()))?;
-            if !part.table && !part.topic && part.keys.is_empty() {
-                return Ok(AppendPart { log: part.log, batch, options }.into());
+            if !part.table && !part.means_topic() && part.keys.is_empty() {
+                let plain = AppendPart { log: part.log, batch, options };
+                return Ok(if part.topic.is_some() { plain.in_single_log() } else { plain.into() });
             }
             write = write.batch(batch);
         }

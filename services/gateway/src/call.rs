@@ -10,7 +10,7 @@ use axum::{
 };
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use percent_encoding::percent_decode_str;
-use quorate_client::{Bookmark, Consistency, ErrorKind, Position};
+use quorate_client::{Bookmark, Consistency, ErrorKind, Position, topic::log_name};
 use quorate_kit::output::units;
 
 use super::{
@@ -25,6 +25,8 @@ pub struct Call {
     pub log: String,
     /// The cursor's name, likewise.
     pub cursor: String,
+    /// `log` means that log alone, even if it is the first of a topic.
+    pub is_partition: bool,
     query: Vec<(String, String)>,
     /// For parameters that need not be text.
     uri: Uri,
@@ -64,7 +66,14 @@ impl Call {
             let message = format!("unknown header {name}; this request may have: {names}");
             return Err(Problem::invalid(message));
         }
-        Ok(Self { log, cursor, query, uri: uri.clone(), headers })
+        let mut call = Self { log, cursor, is_partition: false, query, uri: uri.clone(), headers };
+        if operation.takes_partition
+            && let Some(index) = call.query("partition", number)?
+        {
+            call.log = log_name(&call.log, index);
+            call.is_partition = true;
+        }
+        Ok(call)
     }
 
     /// A parameter.

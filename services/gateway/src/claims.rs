@@ -196,7 +196,7 @@ async fn record_at(
     offset: u64,
     after: &Claimed,
 ) -> quorate_client::Result<()> {
-    let tail = client.tail(log).from_offset(offset).on_trimmed(OnTrimmed::Skip);
+    let tail = client.single_logs().tail(log).from_offset(offset).on_trimmed(OnTrimmed::Skip);
     let mut tailer =
         tail.incarnation(after.incarnation).consistency(at_least(after)).open().await?;
     while !matches!(tailer.next().await?, TailEvent::Batch(_)) {}
@@ -229,7 +229,8 @@ pub async fn fetch(
         };
         let (mut from, end) = (handed.from_offset, handed.to_offset.unwrap_or(u64::MAX));
         while from < end && found.bytes < MAX_BYTES {
-            let read = client.read(log).from_offset(from).max_records(page.min(end - from));
+            let read =
+                client.single_logs().read(log).from_offset(from).max_records(page.min(end - from));
             let read = read.max_bytes(MAX_BYTES - found.bytes).incarnation(claimed.incarnation);
             let read = if request.compacted { read.compacted() } else { read };
             match read.consistency(at_least(claimed)).open().await {
@@ -396,7 +397,7 @@ async fn move_dead_letter(
     if log == call.log {
         return Err(Problem::invalid("a record can't be moved to the log that it comes from"));
     }
-    let read = client.read(&call.log).from_offset(offset).max_records(1).compacted();
+    let read = client.single_logs().read(&call.log).from_offset(offset).max_records(1).compacted();
     let read =
         incarnation.into_iter().fold(read, |read, incarnation| read.incarnation(incarnation.0));
     let mut reader = read.consistency(Consistency::linearizable()).open().await?;

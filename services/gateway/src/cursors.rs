@@ -32,10 +32,11 @@ pub const OPERATIONS: &[Operation] = &[
         "limit",
         "page",
     ]),
-    Operation::new("GET", "/v1/logs/{name}/cursors", |i| Box::pin(list(i))),
-    Operation::new("GET", CURSOR, |i| Box::pin(show(i))),
-    Operation::new("PUT", CURSOR, |i| Box::pin(put(i))),
-    Operation::new("DELETE", CURSOR, |i| Box::pin(delete(i))),
+    Operation::new("GET", "/v1/logs/{name}/cursors", |i| Box::pin(list(i)))
+        .per_partition(&["partition"]),
+    Operation::new("GET", CURSOR, |i| Box::pin(show(i))).per_partition(&["partition"]),
+    Operation::new("PUT", CURSOR, |i| Box::pin(put(i))).per_partition(&["partition"]),
+    Operation::new("DELETE", CURSOR, |i| Box::pin(delete(i))).per_partition(&["partition"]),
     Operation::new("POST", "/v1/logs/{name}/cursors/{cursor}/acknowledgements", |i| {
         Box::pin(acknowledge(i))
     }),
@@ -72,22 +73,17 @@ async fn list_all(Input { client, call, .. }: Input<'_>) -> Result<Response, Pro
 /// The cluster refuses it.
 async fn list(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
     let newest = Consistency::linearizable();
-    let (cursors, header) = client.cursors_and_header(&call.log, None, &newest).await?;
+    let cursors = client.cursors_with(&call.log, &newest).await?;
     let cursors: Value = cursors.iter().map(document).collect();
-    let mut answer = answers::json(&json!({ "cursors": cursors }));
-    answers::omissions(&mut answer, header.partitions, false);
-    Ok(answer)
+    Ok(answers::json(&json!({ "cursors": cursors })))
 }
 
 /// # Errors
 /// The cluster refuses it.
 async fn show(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem> {
     let newest = Consistency::linearizable();
-    let (cursors, header) =
-        client.cursors_and_header(&call.log, Some(&call.cursor), &newest).await?;
-    let mut answer = answers::json(&document(cursors.first().ok_or_else(|| not_found(call))?));
-    answers::omissions(&mut answer, header.partitions, false);
-    Ok(answer)
+    let (cursors, _) = client.cursors_and_header(&call.log, Some(&call.cursor), &newest).await?;
+    Ok(answers::json(&document(cursors.first().ok_or_else(|| not_found(call))?)))
 }
 
 fn not_found(Call { log, cursor, .. }: &Call) -> Problem {
@@ -119,7 +115,7 @@ struct Hold {
 /// The request is malformed, or the cluster refuses it.
 async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
     let Settings { mode, to, hold } = body::read(upload, "the settings of a cursor").await?;
-    let old = find(client, &call.log, &call.cursor).await?;
+    let old = find(&client.single_logs(), &call.log, &call.cursor).await?;
     let mode = mode.map(CursorMode::from).or(old.as_ref().map(CursorMode::of)).unwrap_or_default();
     let mut change = CursorChange { mode, to: to.map(|to| to.0), ..CursorChange::default() };
     if let Some(hold) = hold.map(Option::unwrap_or_default) {

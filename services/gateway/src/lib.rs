@@ -327,7 +327,9 @@ impl App {
         if upload.has_body() {
             caller.authenticate().await?;
         }
-        let input = Input { client: &caller.client, call: &call, headers, upload, stopping };
+        let for_partition = call.is_partition.then(|| caller.client.single_logs());
+        let client = for_partition.as_ref().unwrap_or(&caller.client);
+        let input = Input { client, call: &call, headers, upload, stopping };
         let answer = handler(input).await;
         answer.map_err(|problem| problem.for_request(operation, &call))
     }

@@ -32,13 +32,17 @@ pub const OPERATIONS: &[Operation] = &[
         "allow_partial",
     ]),
     Operation::new("GET", LOG, |i| Box::pin(show(i)))
-        .query(&["max_staleness", "bookmark"])
+        .per_partition(&["partition", "max_staleness", "bookmark"])
         .headers(&[POSITION]),
     Operation::new("PUT", LOG, |i| Box::pin(put(i))),
-    Operation::new("PATCH", LOG, |i| Box::pin(patch(i))),
-    Operation::new("DELETE", LOG, |i| Box::pin(delete(i))).headers(&[INCARNATION]),
+    Operation::new("PATCH", LOG, |i| Box::pin(patch(i))).per_partition(&["partition"]),
+    Operation::new("DELETE", LOG, |i| Box::pin(delete(i)))
+        .per_partition(&["partition"])
+        .headers(&[INCARNATION]),
     Operation::new("POST", "/v1/logs/{name}/fence", |i| Box::pin(fence(i))).headers(&[INCARNATION]),
-    Operation::new("POST", "/v1/logs/{name}/trim", |i| Box::pin(trim(i))).headers(&[INCARNATION]),
+    Operation::new("POST", "/v1/logs/{name}/trim", |i| Box::pin(trim(i)))
+        .per_partition(&["partition"])
+        .headers(&[INCARNATION]),
 ];
 
 /// A log as `quorate log describe --output json` shows it. Only the incarnation is text, because
@@ -184,7 +188,7 @@ impl TableSettings {
             (LimitKind::KeepDeletions, self.keep_deletions_ms == Some(None)),
             (LimitKind::DefaultTtl, self.default_ttl_ms == Some(None)),
         ]);
-        TableLimitsChange { set, default_ttl, unset }
+        TableLimitsChange { set, default_ttl, unset, revive: false }
     }
 
     /// Changes an existing table.

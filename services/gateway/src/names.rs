@@ -36,7 +36,7 @@ pub const NEXT_OFFSET: &str = "quorate-next-offset";
 pub const END_OFFSET: &str = "quorate-end-offset";
 /// The number of partitions that could not be searched for a key, and may have a newer row.
 pub const UNANSWERED: &str = "quorate-unanswered-partitions";
-/// The log is partition 0 of a topic with this many partitions, and the answer covers none of the others.
+/// A worker's log is partition 0 of a topic with this many partitions, and it gets no records of the others.
 pub const PARTITIONS: &str = "quorate-partitions";
 /// The answer leaves out records of a topic that compaction has kept.
 pub const SKIPS_COMPACTED: &str = "quorate-skips-compacted";

@@ -44,16 +44,30 @@ pub struct Operation {
     pub query: &'static [&'static str],
     /// The headers that it knows, besides the usual ones.
     pub headers: &'static [&'static str],
+    /// The parameter `partition` makes it act on that partition's log. Its handler doesn't have to know.
+    pub takes_partition: bool,
 }
 
 impl Operation {
     /// An operation without parameters and headers of its own.
     pub const fn new(method: &'static str, path: &'static str, handler: Handler) -> Self {
-        Self { method, path, action: Action::Handle(handler), query: &[], headers: &[] }
+        Self {
+            method,
+            path,
+            action: Action::Handle(handler),
+            query: &[],
+            headers: &[],
+            takes_partition: false,
+        }
     }
 
     pub const fn query(self, query: &'static [&'static str]) -> Self {
         Self { query, ..self }
+    }
+
+    /// Like [`Self::query`], for parameters that include `partition`.
+    pub const fn per_partition(self, query: &'static [&'static str]) -> Self {
+        Self { query, takes_partition: true, ..self }
     }
 
     pub const fn headers(self, headers: &'static [&'static str]) -> Self {
@@ -100,7 +114,14 @@ pub const FILES: &[Operation] = &[
 ];
 
 const fn file(path: &'static str, kind: &'static str, text: &'static str) -> Operation {
-    Operation { method: "GET", path, action: Action::File(kind, text), query: &[], headers: &[] }
+    Operation {
+        method: "GET",
+        path,
+        action: Action::File(kind, text),
+        query: &[],
+        headers: &[],
+        takes_partition: false,
+    }
 }
 
 /// All operations.

@@ -57,6 +57,9 @@ impl From<Error> for Problem {
                 Some("create the topic with PUT /v1/topics/NAME, or check its name")
             }
             Some(ErrorReason::LostPartition) => Some(OTHERS_WORK),
+            Some(ErrorReason::Partitioned) if error.effect() == Effect::None => {
+                Some("the parameter partition names one; the paths below /v1/topics/NAME cover all")
+            }
             Some(ErrorReason::NeverFits { .. }) => {
                 Some("append less at a time, or have the limit raised; freeing space doesn't help")
             }

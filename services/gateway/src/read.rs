@@ -21,7 +21,8 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("GET", "/v1/logs/{name}/records", |i| Box::pin(read(i)))
-        .query(&[
+        .per_partition(&[
+            "partition",
             "from",
             "last",
             "since",

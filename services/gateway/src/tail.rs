@@ -30,7 +30,16 @@ use super::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("GET", "/v1/logs/{name}/tail", |i| Box::pin(tail(i)))
-        .query(&["from", "last", "since", "on_trimmed", "compacted", "max_staleness", "bookmark"])
+        .per_partition(&[
+            "partition",
+            "from",
+            "last",
+            "since",
+            "on_trimmed",
+            "compacted",
+            "max_staleness",
+            "bookmark",
+        ])
         .headers(&[LAST_EVENT_ID, POSITION, INCARNATION])];
 
 /// A quiet log sends a state this often. Proxies close connections that are silent for a minute.
@@ -82,11 +91,10 @@ async fn tail(Input { client, call, stopping, .. }: Input<'_>) -> Result<Respons
         Ok(opened) => opened,
         Err(problem) => return refusal(problem, resumed.is_some()),
     };
-    let partitions = tailer.header().partitions;
     let skips_compacted = skips_compacted || tailer.header().skips_compacted;
     let stream = futures::stream::unfold(Some((tailer, stopping)), step);
     let mut answer = events(Body::from_stream(stream));
-    answers::omissions(&mut answer, partitions, skips_compacted);
+    answers::omissions(&mut answer, 0, skips_compacted);
     Ok(answer)
 }
 

@@ -6,7 +6,8 @@ use serde_json::{Value, json};
 
 use super::{
     answers, append,
-    names::IDEMPOTENCY_KEY,
+    call::number,
+    names::{IDEMPOTENCY_KEY, WRITER_EPOCH},
     operations::{Input, Operation},
     problem::Problem,
 };
@@ -14,7 +15,7 @@ use super::{
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("POST", "/v1/topics/{name}/records", |i| Box::pin(produce(i)))
         .query(&["format", "key_field", "ack", "at_least_once"])
-        .headers(&[IDEMPOTENCY_KEY])];
+        .headers(&[IDEMPOTENCY_KEY, WRITER_EPOCH])];
 
 /// # Errors
 /// The request is malformed, or a partition refuses its records.
@@ -29,6 +30,7 @@ async fn produce(
         AckLevel::Quorum => client.topics(),
         level => client.with_acknowledgement(level).topics(),
     };
+    let topics = topics.writer_epoch(call.header(WRITER_EPOCH, number)?);
     let batch = append::batch(content, upload).await?;
     let topic = topics.find_available(&call.log).await.map_err(TopicError::into_error)?;
     let appended = topics.append(&topic, &batch, id).await;

@@ -67,6 +67,9 @@ pub struct Global {
     /// Clients also use a cluster whose upgrade is unfinished. See [`Self::allowing_previous_release`].
     #[arg(skip)]
     pub allow_previous_release: bool,
+    /// For clients, a topic's name means all its partitions. Services name each partition's log on purpose.
+    #[arg(skip)]
+    pub names_topics: bool,
 }
 
 impl Global {

@@ -83,6 +83,7 @@ pub async fn other_site(from: &Path, here: &Global) -> Result<Global, Failure> {
         color: here.color,
         other_sites: Default::default(),
         allow_previous_release: here.allow_previous_release,
+        names_topics: here.names_topics,
     })?;
     let no_endpoints = || Failure::refused(format!("{} has no endpoints", from.display()));
     Ok(members.ok_or_else(no_endpoints)?.complete(&other, false).await)

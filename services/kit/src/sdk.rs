@@ -71,8 +71,7 @@ pub fn build(builder: ClientBuilder, global: &Global) -> Result<Client, Failure>
     })
 }
 
-/// The settings of a client for the cluster in the global options. It gives no notices, because our services name
-/// each partition on purpose.
+/// The settings of a client for the cluster in the global options. It gives no notices.
 #[must_use]
 pub fn builder(global: &Global) -> ClientBuilder {
     let given = global.given_endpoints.as_ref();
@@ -99,6 +98,7 @@ pub fn builder(global: &Global) -> ClientBuilder {
     }
     builder
         .on_notice(|_| {})
+        .single_logs(!global.names_topics)
         .request_timeout(global.timeout())
         .allow_previous_release(global.allow_previous_release)
         .wait_for_switch(global.other_sites.wait_for_switch)

@@ -26,6 +26,8 @@ pub(crate) struct Permission<'a> {
     instead: Option<(Action, FormatLevel)>,
     /// The level from which any one of the needs is sufficient.
     any_since: Option<FormatLevel>,
+    /// The one permission that replaces the needs, from a level on.
+    only: Option<(Need<'a>, FormatLevel)>,
     /// Nodes propose the command themselves, without a principal.
     by_nodes: bool,
     /// It has the form of a step that publishes a decided commit ([`super::decided`]).
@@ -44,6 +46,7 @@ impl<'a> Permission<'a> {
             progress,
             instead: None,
             any_since: None,
+            only: None,
             by_nodes: false,
             publishes: false,
             by_link: false,
@@ -81,6 +84,10 @@ impl<'a> Permission<'a> {
 
     pub(crate) fn or_any_since(self, level: FormatLevel) -> Self {
         Self { any_since: Some(level), ..self }
+    }
+
+    pub(crate) fn only_since(self, need: Option<Need<'a>>, level: FormatLevel) -> Self {
+        Self { only: need.map(|need| (need, level)), ..self }
     }
 
     /// The logs that the command names.
@@ -121,12 +128,16 @@ pub(crate) fn authorize<V: View>(
         progress,
         instead,
         any_since,
+        only,
         by_nodes,
         publishes,
         by_link,
         audit_log_since,
     } = command.permission();
     let instead = instead.filter(|(_, level)| session.has(*level)).map(|(action, _)| action);
+    if let Some((need, _)) = only.filter(|(_, level)| session.has(*level)) {
+        needs = vec![need];
+    }
     let any_suffices = any_since.is_some_and(|level| session.has(level));
     let action = if session.has(FormatLevel::V0_8) { Action::Append } else { Action::Read };
     needs.extend(progress.into_iter().map(|log| (action, Some(log))));
@@ -189,6 +200,17 @@ fn check_need<V: View>(
         let other = instead.map_or(Grant::No, |action| principal.grant(action, log));
         principal.grant(action, log).max(other)
     });
+    // The rules for a log cover its schedule, but no other log with such a name.
+    if grant == Grant::No
+        && session.has(FormatLevel::V0_11)
+        && let Some(schedule) = log
+        && let Some(target) = target_of(schedule)
+        && session.log(schedule)?.map_or(action != Action::Create, |log| log.is_schedule())
+        && !by_link
+        && action != Action::Replicate
+    {
+        return check_need(session, name, (action, Some(target)), instead, false);
+    }
     Ok(match (grant, log) {
         (Grant::No, _) => Some(not_allowed(Some(name), (action, log))),
         (Grant::IfPartition, Some(log)) if !by_link && session.has(FormatLevel::V0_10) => {

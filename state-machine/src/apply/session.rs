@@ -38,6 +38,8 @@ pub(crate) struct Session<'v, V> {
     pub(crate) group: GroupMeta,
     /// The leader's wall-clock time for the current entry.
     pub(crate) wall: TimestampMs,
+    /// The same, if a majority of the nodes agreed on it.
+    pub(crate) agreed: Option<TimestampMs>,
     logs: BTreeMap<LogName, Cached<LogMeta>>,
     pub(crate) producers: BTreeMap<(Incarnation, ProducerId), Cached<Head>>,
     access: Option<AccessMeta>,
@@ -90,6 +92,7 @@ impl<'v, V: View> Session<'v, V> {
             view,
             group,
             wall: TimestampMs(0),
+            agreed: None,
             logs: BTreeMap::new(),
             producers: BTreeMap::new(),
             access: None,
@@ -130,6 +133,7 @@ impl<'v, V: View> Session<'v, V> {
     pub(crate) fn advance_clocks(&mut self, term: Term, stamp: Stamp) {
         let timestamp = stamp.time;
         self.wall = timestamp;
+        self.agreed = stamp.trust.map(|_| timestamp);
         self.group.log_time = self.group.log_time.max(timestamp);
         if self.has(FormatLevel::V0_7) {
             let elected = self.group.clock.term() != term;

@@ -123,6 +123,18 @@ impl Batch {
     /// # Errors
     /// [`BatchError`]. A wrong checksum is reported first, because other errors may result from it.
     pub fn validate(bytes: Bytes, crc32c: Option<u32>) -> Result<Self, BatchError> {
+        Self::validate_noting_keys(bytes, crc32c, &mut false)
+    }
+
+    /// Like [`Self::validate`]. It sets `has_key` if a record has a key, which saves a second pass over the records.
+    ///
+    /// # Errors
+    /// The same as [`Self::validate`].
+    pub fn validate_noting_keys(
+        bytes: Bytes,
+        crc32c: Option<u32>,
+        has_key: &mut bool,
+    ) -> Result<Self, BatchError> {
         let actual = crc32c::crc32c(&bytes);
         if let Some(expected) = crc32c
             && expected != actual
@@ -135,6 +147,7 @@ impl Batch {
             let record = record?;
             record.check_limits()?;
             fields.add(&record);
+            *has_key |= record.key.is_some();
             count += 1;
             check_batch_records(count)?;
         }

@@ -8,7 +8,7 @@ use crate::{
     apply::{Applied, Context, Done, Session, or_refuse},
     archive,
     attributes::{self, Attributes, Versioned},
-    codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
+    codec::{Input, Malformed, Output, put_option, put_read_level, put_text, put_varint},
     command::{Kinds, Replicated, answer},
     copy::commands::{put_retention, read_retention},
     cursor::lock,
@@ -43,6 +43,8 @@ const CREATE_WITH_ATTRIBUTES: u8 = 38;
 const CREATE_EXPIRING: u8 = 53;
 /// [`CREATE_EXPIRING`] for a schedule.
 const CREATE_SCHEDULE: u8 = 76;
+/// A writer epoch, followed by one of the other kinds of creation.
+const CREATE_FENCED: u8 = 90;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
 const IF_ABSENT: u8 = 1;
@@ -67,6 +69,8 @@ pub struct CreateLog {
     pub table: Option<Limits>,
     /// An existing log keeps its own.
     pub attributes: Option<Attributes>,
+    /// That of its topic, so that a partition which is added is closed to earlier writers from its start.
+    pub writer_epoch: Option<WriterEpoch>,
 }
 
 answer!(CreateLog => Created(log: LogDescription, created: bool));
@@ -86,9 +90,14 @@ impl Replicated for CreateLog {
         (CREATE_WITH_ATTRIBUTES, FormatLevel::V0_8),
         (CREATE_EXPIRING, FormatLevel::V0_9),
         (CREATE_SCHEDULE, FormatLevel::V0_10),
+        (CREATE_FENCED, FormatLevel::V0_11),
     ];
 
     fn encode(&self, out: &mut impl Output) {
+        if let Some(epoch) = self.writer_epoch {
+            out.push(CREATE_FENCED);
+            put_varint(out, epoch.0);
+        }
         let expiring = self.table.filter(|limits| limits.level() >= FormatLevel::V0_9);
         out.push(match self.retention {
             _ if self.is_schedule() => CREATE_SCHEDULE,
@@ -124,7 +133,15 @@ impl Replicated for CreateLog {
         }
     }
 
-    fn decode(kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+    fn decode(mut kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
+        let mut writer_epoch = None;
+        if kind == CREATE_FENCED {
+            writer_epoch = Some(WriterEpoch(input.varint()?));
+            kind = input.u8()?;
+            if kind == CREATE_FENCED || Self::KINDS.iter().all(|(known, _)| *known != kind) {
+                return Err(Malformed("a writer epoch without a creation"));
+            }
+        }
         let name = input.log_name()?;
         let options = input.u8()?;
         if options & !(IF_ABSENT | HAS_READ_LEVEL) != 0 {
@@ -160,13 +177,16 @@ impl Replicated for CreateLog {
             has_attributes = input.flag()?;
         }
         let attributes = has_attributes.then(|| Attributes::read(input)).transpose()?;
-        Ok(Self { name, if_absent, read_level, retention, table, attributes })
+        Ok(Self { name, if_absent, read_level, retention, table, attributes, writer_epoch })
     }
 
     fn permission(&self) -> Permission<'_> {
         let permission = Permission::on_log(Action::Create, &self.name);
         if self.is_schedule() {
-            return permission.and(schedule::rules::needs(self.name.as_str()));
+            let target = schedule::target_of(self.name.as_str());
+            let permission = permission.and(schedule::rules::needs(self.name.as_str()));
+            return permission
+                .only_since(target.map(|log| (Action::Append, Some(log))), FormatLevel::V0_11);
         }
         let is_plain = self.read_level.is_none()
             && self.retention.is_none()
@@ -219,6 +239,7 @@ impl Replicated for CreateLog {
         }
         let mut log = LogMeta::new(incarnation, session.now());
         log.read_level = self.read_level;
+        log.writer_epoch = self.writer_epoch;
         log.table = self.table.map(|limits| Table::new(limits, Offset(0)));
         compaction::adopt_with(session, &mut log, self.attributes.as_ref());
         log.mirroring = mirror::of_new_log(session, name, incarnation)?;
@@ -229,6 +250,9 @@ impl Replicated for CreateLog {
                 _ => context.principal,
             };
             log.owner = owner.and_then(|owner| PrincipalName::new(owner).ok());
+        }
+        if self.is_schedule() && session.has(FormatLevel::V0_11) {
+            log.owner = schedule::rules::owner(session, name)?.or(log.owner);
         }
         retention::apply::apply_to(session, name, &mut log, self.retention)?;
         let first = self.attributes.clone().map(|attributes| Versioned { version: 1, attributes });
@@ -417,6 +441,12 @@ impl Replicated for Fence {
         if session.has(FormatLevel::V0_9) && access::is_restored_audit_log(name, &log) {
             let why = "it is a restored audit log, which can be read or deleted";
             let refused = Refused::Protected { log: self.name.clone(), why };
+            return Ok(Done::refused(Some(&log), refused));
+        }
+        if log.writer_epoch.is_none()
+            && session.has(FormatLevel::V0_11)
+            && let Some(refused) = schedule::rules::refuses_fence(session, name)?
+        {
             return Ok(Done::refused(Some(&log), refused));
         }
         let overflow = || Refused::Overflow { log: self.name.clone(), what: "the writer epoch" };

@@ -145,7 +145,8 @@ impl Replicated for ChangeRetention {
             Ok(retention) => retention,
             Err(refused) => return Ok(Done::refused(Some(&log), refused)),
         };
-        let (name, incarnation) = (self.name.clone(), self.incarnation);
+        let name = self.name.clone();
+        let incarnation = self.incarnation;
         match self.cleanup {
             Some(NewCleanup { policy, keep_deletions_ms }) => {
                 SetCleanup { name, policy, retention, keep_deletions_ms, incarnation }

@@ -4,11 +4,12 @@ use bytes::Bytes;
 
 use super::{name_for, record, space::Space, target_of};
 use crate::{
-    access::Action,
+    access::{Action, PrincipalName},
     apply::Session,
     attributes::Attributes,
     batch,
     codec::owned,
+    level::FormatLevel,
     logs,
     outcome::Refused,
     planted, topic,
@@ -52,6 +53,21 @@ pub enum Refusal {
          them, first delete its schedule, the log {schedule:?}"
     )]
     Waiting { log: LogName, schedule: LogName, records: u64 },
+    /// A fenced log could never take the records.
+    #[error(
+        "log {log:?} was not fenced, because scheduled records wait for it ({records}), and could \
+         never arrive. Cancel them, or delete its schedule, the log {schedule:?}"
+    )]
+    Stranded { log: LogName, schedule: LogName, records: u64 },
+    /// The group's clock has reached a deadline, but the agreed time has not, or there is none.
+    #[error("the nodes' clocks don't agree that its time has come")]
+    ClocksInDoubt,
+    /// A deadline counts from the group's clock, so the record would be late by this much.
+    #[error(
+        "nothing was scheduled, because the dates of this log are {ahead_s} s ahead after a wrong \
+         clock, and the record would be late. They are right again in twice that time"
+    )]
+    ClockAhead { ahead_s: u64 },
 }
 
 impl From<Refusal> for Refused {
@@ -60,7 +76,10 @@ impl From<Refusal> for Refused {
     }
 }
 
-/// What the creator of a schedule needs on the target, because it lets others write to that log.
+/// A new record is refused if it could be later than this, milliseconds.
+const MAX_CLOCK_LEAD_MS: u64 = 60_000;
+
+/// What the creator of a schedule needs on the target below level 16.
 pub(crate) fn needs(schedule: &str) -> impl Iterator<Item = (Action, Option<&str>)> {
     let on = |target| [Action::Append, Action::Configure].map(|action| (action, Some(target)));
     target_of(schedule).into_iter().flat_map(on)
@@ -142,10 +161,44 @@ pub(crate) fn refuses_batch<V: View>(
     if batch::only_deletes(records) {
         return Ok(None);
     }
+    let lead_ms = session.agreed.map_or(0, |agreed| session.now().0.saturating_sub(agreed.0));
+    if lead_ms > MAX_CLOCK_LEAD_MS && session.has(FormatLevel::V0_11) {
+        return Ok(Some(Refusal::ClockAhead { ahead_s: lead_ms / 1000 }.into()));
+    }
     match target_of_new_rows(session, schedule)? {
         Ok(target) => Space::of(session, &target)?.oversized(session, &target, largest_bytes),
         Err(refused) => Ok(Some(refused)),
     }
+}
+
+/// The owner of a schedule's target. Whoever may append may create the schedule, and need not have a quota.
+pub(crate) fn owner<V: View>(
+    session: &mut Session<'_, V>,
+    schedule: &str,
+) -> Result<Option<PrincipalName>, ViewError> {
+    let Some(target) = target_of(schedule) else { return Ok(None) };
+    Ok(session.log(target)?.and_then(|log| log.owner.clone()))
+}
+
+/// A log's schedule, and the number of records that wait in it.
+fn waiting<V: View>(
+    session: &mut Session<'_, V>,
+    target: &str,
+) -> Result<Option<(LogName, u64)>, ViewError> {
+    let Some(name) = name_for(target) else { return Ok(None) };
+    let table = session.log(&name)?.and_then(|log| log.table.as_deref());
+    Ok(table.filter(|table| table.limits.schedule).map(|table| (owned(&name), table.keys)))
+}
+
+/// Why a log can't get its first writer epoch.
+pub(crate) fn refuses_fence<V: View>(
+    session: &mut Session<'_, V>,
+    target: &str,
+) -> Result<Option<Refused>, ViewError> {
+    let stranded = |(schedule, records): (LogName, u64)| {
+        Refused::from(Refusal::Stranded { log: owned(target), schedule, records })
+    };
+    Ok(waiting(session, target)?.filter(|(_, records)| *records > 0).map(stranded))
 }
 
 /// A log's schedule, which is deleted with it, or why the log has to stay.
@@ -153,17 +206,12 @@ pub(crate) fn deleted_with<V: View>(
     session: &mut Session<'_, V>,
     target: &str,
 ) -> Result<Result<Option<(LogName, LogMeta)>, Refused>, ViewError> {
-    let Some(name) = name_for(target) else { return Ok(Ok(None)) };
-    let Some(log) = session.log(&name)?.filter(|log| log.is_schedule()).cloned() else {
-        return Ok(Ok(None));
-    };
-    let schedule = owned(&name);
-    let records = log.table.as_ref().map_or(0, |table| table.keys);
+    let Some((schedule, records)) = waiting(session, target)? else { return Ok(Ok(None)) };
     if records > 0 {
         return Ok(Err(Refusal::Waiting { log: owned(target), schedule, records }.into()));
     }
     // An unfinished restore or a mirror may still bring rows.
-    Ok(match logs::find::<_, ()>(session, &name, None)? {
+    Ok(match logs::find::<_, ()>(session, schedule.as_str(), None)? {
         Ok(log) => Ok(Some((schedule, log))),
         Err(done) => done.result.map(|()| None),
     })

@@ -1,6 +1,9 @@
 //! Changes the named limits of a table, and keeps the others.
 
-use super::{Limits, expiry, removal};
+use super::{
+    Limits, expiry,
+    removal::{self, Removal},
+};
 use crate::{
     access::{Action, Permission},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -21,8 +24,8 @@ const CHANGE_TABLE_LIMITS: u8 = 82;
 /// Changes the named limits of a table. It keeps its rows, also if they exceed the new size.
 ///
 /// A row that has expired must stay absent, because followers and caches have already left it out. So a longer
-/// default time to live first deletes such rows, and is refused if one step of expiry can't delete them all. Only a
-/// table whose expiry is off gets them back: that is how an operator saves rows after a restore or a wrong clock.
+/// default time to live first deletes such rows. It is refused if one step of expiry can't delete them all, or if the
+/// table's expiry is off.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChangeTableLimits {
     pub name: LogName,
@@ -31,6 +34,8 @@ pub struct ChangeTableLimits {
     pub default_ttl_ms: Edit,
     /// The caller has sent all limits but the time to live. The change is refused if it leaves out one of the table's.
     pub is_whole: bool,
+    /// Expired rows come back instead. That is how an operator saves them after a restore or a wrong clock.
+    pub revive: bool,
     /// Refuse if the name belongs to another incarnation.
     pub incarnation: Option<Incarnation>,
 }
@@ -65,6 +70,7 @@ impl Replicated for ChangeTableLimits {
             edit.encode(out);
         }
         out.push(u8::from(self.is_whole));
+        out.push(u8::from(self.revive));
         put_option(out, self.incarnation.map(|incarnation| incarnation.0));
     }
 
@@ -75,6 +81,7 @@ impl Replicated for ChangeTableLimits {
             keep_deletions_ms: Edit::read(input)?,
             default_ttl_ms: Edit::read(input)?,
             is_whole: input.flag()?,
+            revive: input.flag()?,
             incarnation: input.option()?.map(Incarnation),
         })
     }
@@ -98,13 +105,13 @@ impl Replicated for ChangeTableLimits {
         }
         let lifetime_ms = |limits: Limits| limits.default_ttl_ms.unwrap_or(u64::MAX);
         let mut deletions = None;
-        if lifetime_ms(limits) > lifetime_ms(table.limits) && !log.aging.expiry_off {
+        if lifetime_ms(limits) > lifetime_ms(table.limits) && !self.revive {
             if let Some(refused) = removal::obstacle(name, &log) {
                 return Ok(Done::refused(Some(&log), refused));
             }
-            let Some(expired) =
-                expiry::all_by_default(session, log.incarnation, table, &log.aging)?
-            else {
+            let expired = expiry::all_by_default(session, log.incarnation, table, &log.aging)?;
+            let may_delete = |expired: &Removal| !log.aging.expiry_off || expired.is_empty();
+            let Some(expired) = expired.filter(may_delete) else {
                 return Ok(Done::refused(Some(&log), Refused::RevivesRows(self.name.clone())));
             };
             deletions = Some(expired.write(session, &mut log)?);

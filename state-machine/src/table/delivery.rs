@@ -19,6 +19,7 @@ use crate::{
     clock::Stamp,
     command::ExpireRows,
     keys::{self, Key, ROW_BY_DEADLINE},
+    level::FormatLevel,
     limits::{DELIVERY_BYTES, MAX_BATCH_BYTES, MAX_OVERSIZED_SCHEDULED, REMOVAL_KEYS},
     mirror::loss::{self, Bounds},
     outcome::{Appended, Refused, RemovedRows},
@@ -69,6 +70,15 @@ fn listed_rows<V: View>(
     parsed.collect::<Result<_, _>>().map_err(ViewError::damaged("a table's list of deadlines"))
 }
 
+/// The latest deadline that has passed. The group's clock stays ahead for a while after a wrong time, so the agreed
+/// time has to confirm it.
+fn due_by<V: View>(session: &Session<'_, V>) -> TimestampMs {
+    match session.has(FormatLevel::V0_11) {
+        true => session.agreed.unwrap_or_default().min(session.now()),
+        false => session.now(),
+    }
+}
+
 /// Selects up to `max_rows` of the rows that are due in an entry of `term`, as far as the target can
 /// take them. It changes nothing.
 ///
@@ -82,12 +92,16 @@ fn plan<'a, V: View>(
     max_rows: usize,
 ) -> Result<Result<Step<'a>, Refused>, ViewError> {
     let of = log.incarnation;
-    let now = session.now();
+    let now = due_by(session);
     let table = log.table.as_deref().expect("a schedule is a table");
     let first_deadline = table.expiry.first_deadline;
     let Some(first) = first_deadline.filter(|_| !log.aging.expiry_off) else {
         return Ok(Ok(Step { next_deadline: first_deadline, ..Step::default() }));
     };
+    // The leader goes by the group's clock, and must not propose steps that deliver nothing.
+    if now < first && first <= session.now() {
+        return Ok(Err(rules::Refusal::ClocksInDoubt.into()));
+    }
     let from = keys::row_by_deadline(of, first, Offset(0));
     let mut listed = listed_rows(session, of, from, max_rows + 1)?;
     let mut step = Step::default();

@@ -62,6 +62,10 @@ impl Removal {
         self.rows.push(row);
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.passed_keys >= REMOVAL_KEYS
             || self.read_bytes >= REMOVAL_READ_BYTES

@@ -132,6 +132,7 @@ fn beginning() -> Vec<Command> {
             retention,
             table: None,
             attributes: None,
+            writer_epoch: None,
         })),
     };
     vec![raise, access, create(LOG, Some(retention)), create(OUT, None)]

@@ -60,6 +60,7 @@ fn sound() -> Memory {
             retention: None,
             table: None,
             attributes: None,
+            writer_epoch: None,
         })],
     );
     let fence = Command::Fence(Fence { name: name(), min_epoch: None, incarnation: None });
@@ -130,6 +131,7 @@ fn a_log_that_is_missing_or_too_many() {
             retention: None,
             table: None,
             attributes: None,
+            writer_epoch: None,
         }),
         Command::DeleteLog(DeleteLog { name: name(), incarnation: None }),
         Command::TrimLog(TrimLog { name: name(), before: Offset(0), incarnation: None }),

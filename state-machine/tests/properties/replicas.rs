@@ -66,6 +66,7 @@ fn changed(command: &Command, choice: usize) -> Command {
                 retention: None,
                 table: None,
                 attributes: None,
+                writer_epoch: None,
             })
         }
         Command::CreateLog(CreateLog { name, if_absent, read_level, .. }) => match choice % 3 {

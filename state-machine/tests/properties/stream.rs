@@ -281,6 +281,7 @@ impl Resolver {
                     retention: None,
                     table: None,
                     attributes: None,
+                    writer_epoch: None,
                 })
             }
             Intent::SetReadLevel { log, level, incarnation } => {

@@ -155,6 +155,7 @@ fn command(text: &str) -> Command {
                 .contains(&"schedule")
                 .then(|| Limits { schedule: true, ..Limits::default() }),
             attributes: None,
+            writer_epoch: None,
         }),
         "later" => {
             let id = words[2].as_bytes().to_vec();

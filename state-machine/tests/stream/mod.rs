@@ -57,6 +57,7 @@ pub fn create(log: &str) -> Command {
         retention: None,
         table: None,
         attributes: None,
+        writer_epoch: None,
     })
 }
 

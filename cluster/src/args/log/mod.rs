@@ -19,6 +19,9 @@ pub use self::{
 pub struct LogArgs {
     #[command(subcommand)]
     pub command: LogCommand,
+    /// Use only this partition of a topic
+    #[arg(long, value_name = "N", global = true)]
+    pub partition: Option<u32>,
 }
 
 /// `quorate log ...`.

@@ -29,6 +29,10 @@ pub struct SetTableLimitsArgs {
     /// Whether expired rows are deleted; they read as absent either way. A restore leaves this off
     #[arg(long, value_enum, value_name = "STATE")]
     pub expiry: Option<super::Switch>,
+    /// With a longer --default-ttl: bring back the rows that have expired and are not deleted yet, as after a restore.
+    /// Restart the table's followers and caches afterwards
+    #[arg(long)]
+    pub revive: bool,
     /// Don't ask before existing rows expire; a script needs it to shorten their --default-ttl
     #[arg(long)]
     pub yes: bool,

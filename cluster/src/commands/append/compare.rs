@@ -36,7 +36,8 @@ pub async fn skip(
     };
     let first = first_offset(client, log, id).await?.ok_or_else(gone)?;
     let newest = Consistency::linearizable();
-    let mut reader = client.read(log).from_offset(first).consistency(newest).open().await?;
+    let mut reader =
+        client.single_logs().read(log).from_offset(first).consistency(newest).open().await?;
     let mut sequence = 0;
     while sequence < known {
         let stored = reader.next_batch().await?.ok_or_else(gone)?;
@@ -150,7 +151,12 @@ pub async fn first_offset(
     let (mut end, mut length) = (info.next_offset, FIRST_SEARCH);
     while end > info.start_offset {
         let from = end.saturating_sub(length).max(info.start_offset);
-        let read = client.read(log).from_offset(from).to_offset(end).consistency(newest.clone());
+        let read = client
+            .single_logs()
+            .read(log)
+            .from_offset(from)
+            .to_offset(end)
+            .consistency(newest.clone());
         let mut reader = read.open().await?;
         let mut found = None;
         while let Some(batch) = reader.next_batch().await? {

@@ -52,7 +52,7 @@ use self::{
     tally::Tally,
     work::Work,
 };
-use crate::args::AppendArgs;
+use crate::{args::AppendArgs, commands::topic::naming::known_partitions};
 
 /// The largest input for `--expected-offset`, which must be one batch: the server combines batches into
 /// Raft entries up to this size.
@@ -71,6 +71,11 @@ const END_PRODUCER: Duration = Duration::from_secs(1);
 /// The input can't be read, or the cluster refuses it. Records that were acknowledged before stay.
 pub async fn run(args: &AppendArgs, global: &Global, output: Output) -> Result<(), Failure> {
     let framing = options::framing(&args.input)?;
+    if let Some(by_key) = args.for_topic()
+        && known_partitions(&sdk::listening_client(global, |_| {})?, &args.log).await > 1
+    {
+        return topic::run(&by_key, global, output).await;
+    }
     let source = source::open(&args.file)?;
     let waits = Arc::<Waits>::default();
     let client = waits.clone().client(global, output)?.with_acknowledgement(args.ack.into());

@@ -85,7 +85,7 @@ pub async fn find(
         ..AppendOptions::default()
     };
     let batch = Batch::of([&b""[..]])?;
-    let error = match client.append_with(&args.log, batch, &options).await {
+    let error = match client.single_logs().append_with(&args.log, batch, &options).await {
         Err(error) => error,
         Ok(_) => {
             return Err(Failure::unknown(

@@ -20,7 +20,6 @@ use super::{
     Run,
     pump::{self, Stop},
 };
-use crate::commands::scheduled::Needs;
 
 /// Small enough that a batch still fits when each of its records has got an id and a time.
 const BATCH_RECORDS: u32 = 4096;
@@ -89,7 +88,7 @@ impl Run<'_> {
                 Ok(ids) => ids,
                 Err(error) => {
                     let is_uncertain = error.effect() == Effect::Unknown && self.args.id.is_none();
-                    let failure = Needs::SCHEDULE.explain(&client, &self.args.log, error).await;
+                    let failure = Failure::from(error);
                     return Err(self.explain_scheduled(failure, scheduled, is_uncertain));
                 }
             };

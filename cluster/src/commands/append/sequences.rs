@@ -65,13 +65,16 @@ pub(super) async fn append(
     log: &str,
     part: Batch,
     producer: (ProducerId, u64),
+    writer_epoch: Option<u64>,
 ) -> Result<(Appended, bool), Error> {
-    let options = AppendOptions { producer: Some(producer), ..AppendOptions::default() };
+    let options =
+        AppendOptions { producer: Some(producer), writer_epoch, ..AppendOptions::default() };
     match client.append_with(log, part.clone(), &options).await {
         Err(error)
             if matches!(error.kind(), ErrorKind::ProducerUnknown | ErrorKind::SequenceGap) =>
         {
-            Ok((client.append(log, part).await?, false))
+            let options = AppendOptions { producer: None, ..options };
+            Ok((client.append_once(log, part, &options).await?, false))
         }
         appended => Ok((appended?, true)),
     }

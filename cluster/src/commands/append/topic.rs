@@ -44,6 +44,7 @@ struct Produced {
     /// The partitions that may have their part of the last batch, without having acknowledged it.
     uncertain: BTreeSet<u32>,
     sequences: Sequences,
+    writer_epoch: Option<u64>,
 }
 
 /// Appends each record of the input to its key's partition.
@@ -64,7 +65,7 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
         return Err(Failure::refused(what).advise("name that topic, or leave out --resume-from"));
     }
     let source = source::open(&args.file)?;
-    let client = sdk::client(global)?;
+    let client = sdk::client(global)?.single_logs();
     let lookup = client.topics();
     let client = client.with_timeout(global.append_timeout()).with_acknowledgement(args.ack.into());
     let mut signal = std::pin::pin!(interrupt());
@@ -86,7 +87,8 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
         eager: source.len.is_none(),
     };
     let mut input = options::batches(&args.input, framing, source, rule);
-    let mut produced = Produced { rest: rest.clone(), ..Produced::default() };
+    let mut produced =
+        Produced { rest: rest.clone(), writer_epoch: args.writer_epoch, ..Produced::default() };
     let mut unfinished = None;
     if let Some(rest) = rest {
         let name = name.clone();
@@ -178,10 +180,14 @@ impl Produced {
             topic_crc32c: crc32c::crc32c(topic.name().as_bytes()),
         });
         let missing = &missing;
+        let writer_epoch = self.writer_epoch;
         let appends = parts.into_iter().map(|(index, part)| async move {
             let producer = (id, missing[&index]);
             match topics.partition(topic, index).await {
-                Ok(log) => (index, sequences::append(client, &log.name, part, producer).await),
+                Ok(log) => (
+                    index,
+                    sequences::append(client, &log.name, part, producer, writer_epoch).await,
+                ),
                 Err(error) => (index, Err(error.into_error())),
             }
         });

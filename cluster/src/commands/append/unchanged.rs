@@ -277,7 +277,12 @@ impl Merge<'_> {
         let from = checked_until.max(log.start_offset);
         if from < log.next_offset {
             let newest = Consistency::linearizable();
-            let read = run.client.read(&log.name).from_offset(from).to_offset(log.next_offset);
+            let read = run
+                .client
+                .single_logs()
+                .read(&log.name)
+                .from_offset(from)
+                .to_offset(log.next_offset);
             let mut reader = read.incarnation(log.incarnation).consistency(newest).open().await?;
             while let Some(batch) = reader.next_batch().await? {
                 for read in batch.detailed_records() {

@@ -131,7 +131,7 @@ async fn open(
     let mut global = global.clone();
     global.other_sites.wait_for_switch = args.wait_for_switch;
     let builder = match scope {
-        Scope::Log => sdk::builder(&global).on_notice(notice::listener("consume", output)),
+        Scope::Log => sdk::builder(&global).on_notice(notice::listener(output)),
         Scope::Topic => sdk::builder(&global),
     };
     let builder = builder.on_waiting(move |waiting| {
@@ -150,7 +150,8 @@ async fn open(
         opened.store(true, Ordering::Relaxed);
         return Ok(consumer);
     }
-    let mode = views::cursor::find(&client, log, cursor).await?.as_ref().map(CursorMode::of);
+    let mode =
+        views::cursor::find(&client.single_logs(), log, cursor).await?.as_ref().map(CursorMode::of);
     if mode.is_none() {
         super::table::note_trimmed_rows(&client, log, output).await;
     }

@@ -7,6 +7,8 @@ use quorate_kit::{
     views::log::{LogView, records},
 };
 
+use quorate_proto::topics::partition_count;
+
 use super::tables;
 
 /// Deletes exactly the log that was described, and shown to the user: not one that was created under
@@ -23,6 +25,11 @@ pub(super) async fn run(
         return Err(Failure::refused(format!(
             "{name} is not being restored, and may have new records; it was not deleted"
         )));
+    }
+    let is_topic =
+        !client.names_single_logs() && partition_count(&log).is_some_and(|count| count > 1);
+    if is_topic && log.copying.is_empty() {
+        return crate::commands::topic::change::delete(client, name, yes, output).await;
     }
     if !yes {
         confirm(&log)?;

@@ -9,6 +9,8 @@ use quorate_kit::{
     views::log::{LogView, records},
 };
 
+use quorate_proto::topics::partition_count;
+
 use crate::args::SetRetentionArgs;
 
 /// For people: `at most 7d 00h, 50 GiB`.
@@ -85,6 +87,15 @@ pub(super) async fn run(
         (preview.retained, preview.held_records)
     } else {
         let set = client.change_retention(name, &change, None).await?;
+        if let Some(partitions @ 2..) =
+            partition_count(&set.log).filter(|_| !client.names_single_logs())
+        {
+            let document =
+                serde_json::json!({ "log": LogView::of(&set.log), "partitions": partitions });
+            return output.answer(&document, || {
+                format!("{name}: {}, in each of its {partitions} partitions\n", of_log(&set.log))
+            });
+        }
         let held_records = match set.log.retention {
             Some(_) => count_held(client, &set, output).await,
             None => None,

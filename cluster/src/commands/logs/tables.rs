@@ -177,7 +177,7 @@ pub(super) async fn run(
     args: &SetTableLimitsArgs,
     output: Output,
 ) -> Result<(), Failure> {
-    let SetTableLimitsArgs { name, limits: given, unset, expiry, yes } = args;
+    let SetTableLimitsArgs { name, limits: given, unset, expiry, revive, yes } = args;
     let (mut log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
     if log.table.is_none() {
         return Err(Failure::refused(format!("the log {name} is not a table"))
@@ -187,8 +187,8 @@ pub(super) async fn run(
         confirm_ttl(&log, ttl, *yes, output)?;
     }
     let unset: Vec<LimitKind> = unset.iter().map(|limit| (*limit).into()).collect();
-    let old_ttl = default_ttl(&log);
-    let new_ttl = given.default_ttl.or(old_ttl.filter(|_| !unset.contains(&LimitKind::DefaultTtl)));
+    let new_ttl =
+        given.default_ttl.or(default_ttl(&log).filter(|_| !unset.contains(&LimitKind::DefaultTtl)));
     match expiry {
         Some(Switch::On) if is_expiry_off(&log) => {
             confirm_expiry(client, &with_default_ttl(&log, new_ttl), *yes, output).await?
@@ -201,15 +201,9 @@ pub(super) async fn run(
             set: given.over(TableLimits::default()),
             default_ttl: given.default_ttl,
             unset,
+            revive: *revive,
         };
         log = client.change_table_limits(name, &change, Some(log.incarnation)).await?;
-        let is_longer = old_ttl.is_some_and(|old| new_ttl.is_none_or(|new| new > old));
-        if is_longer && is_expiry_off(&log) {
-            output.note(
-                "expiry was off, so rows that had expired only by the old default are readable again; \
-                 restart the table's followers and caches",
-            );
-        }
     }
     if matches!(expiry, Some(Switch::On)) {
         log = client.set_expiry(name, true, Some(log.incarnation)).await?;

@@ -56,6 +56,7 @@ async fn print(
     let start = found.header.start_offset;
     let end = found.header.next_offset;
     let tail = client
+        .single_logs()
         .tail(log)
         .from_offset(start)
         .incarnation(found.header.incarnation)

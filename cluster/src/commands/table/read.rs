@@ -24,7 +24,7 @@ use crate::{
     args::{GetArgs, RowSource, ScanArgs},
     commands::{
         read::{remark_header, required, show},
-        topic::notice,
+        topic::{naming::is_partitioned, notice, records},
     },
 };
 
@@ -70,7 +70,7 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
     let key = |key: &Option<OsString>| key.as_ref().map(|key| args.key_form.bytes(key)).transpose();
     let (prefix, from, to) = (key(&args.prefix)?, key(&args.from)?, key(&args.to)?);
     let (prefix, from) = (prefix.unwrap_or_default(), from.unwrap_or_default());
-    let client = sdk::noticing_client(global, notice::listener("scan", output))?;
+    let client = sdk::noticing_client(global, notice::listener(output))?;
     let (client, consistency) = open(client, &args.source).await?;
     let table = client.table(&args.log);
     let default = if output.is_json() { Show::Json } else { Show::Full };
@@ -95,7 +95,12 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
         if args.reverse {
             scan = scan.reverse();
         }
-        let scanner = scan.open().await?;
+        let scanner = match (scan.open().await, args.for_topic()) {
+            (Err(error), Some(args)) if is_partitioned(&error) => {
+                return records::scan(&client, &args, output).await;
+            }
+            (opened, _) => opened?,
+        };
         if args.source.header {
             remark_header(scanner.header(), Some(scanner.endpoint()), output);
         }

@@ -187,12 +187,7 @@ pub(super) async fn configure(
     output.answer_verbatim(&document, || render::settings(&topic, &surroundings).join("\n") + "\n")
 }
 
-pub(super) async fn delete(
-    client: &Client,
-    name: &str,
-    yes: bool,
-    output: Output,
-) -> Result<(), Failure> {
+pub async fn delete(client: &Client, name: &str, yes: bool, output: Output) -> Result<(), Failure> {
     let found = match described(client, name).await {
         Err(TopicError::Lost { .. }) => None,
         found => Some(found?),

@@ -1,8 +1,10 @@
-//! `quorate topic ...`, and the notice that a command on one log gives about its topic.
+//! `quorate topic ...`, and what a topic's name means in the other commands.
 
-mod change;
+pub(super) mod change;
+pub mod missing;
+pub mod naming;
 pub mod notice;
-mod records;
+pub(super) mod records;
 pub mod render;
 mod rewind;
 mod show;

@@ -30,11 +30,7 @@ fn failure(error: Error) -> Failure {
 }
 
 /// Runs `quorate topic read`.
-pub(super) async fn read(
-    client: &Client,
-    args: &TopicReadArgs,
-    output: Output,
-) -> Result<(), Failure> {
+pub async fn read(client: &Client, args: &TopicReadArgs, output: Output) -> Result<(), Failure> {
     let records = &args.records;
     if args.follow {
         let tail = client.topics().tail(&records.topic).from_oldest();
@@ -81,17 +77,14 @@ pub(super) async fn read(
 }
 
 /// Runs `quorate topic tail`.
-pub(super) async fn tail(
-    client: &Client,
-    args: &TopicTailArgs,
-    output: Output,
-) -> Result<(), Failure> {
+pub async fn tail(client: &Client, args: &TopicTailArgs, output: Output) -> Result<(), Failure> {
     let on_trimmed = if args.skip_trimmed { OnTrimmed::Skip } else { OnTrimmed::Fail };
     let tail = client.topics().tail(&args.records.topic).on_trimmed(on_trimmed);
     follow(tail.consistency(args.consistency.into()), &args.records, output).await
 }
 
-async fn follow(
+/// Prints what a tail returns.
+pub async fn follow(
     mut tail: TopicTail,
     records: &TopicRecords,
     output: Output,
@@ -132,11 +125,7 @@ async fn follow(
 }
 
 /// Runs `quorate topic scan`.
-pub(super) async fn scan(
-    client: &Client,
-    args: &TopicScanArgs,
-    output: Output,
-) -> Result<(), Failure> {
+pub async fn scan(client: &Client, args: &TopicScanArgs, output: Output) -> Result<(), Failure> {
     let key = |key: &Option<OsString>| key.as_ref().map(|key| args.key_form.bytes(key)).transpose();
     let mut scan = client
         .topics()

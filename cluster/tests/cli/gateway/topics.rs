@@ -52,7 +52,7 @@ fn a_description_has_the_lag_and_names_a_lost_partition() {
     for log in ["orders", "orders/2"] {
         assert!(cluster.quorate_with(&["append", log], b"a\nb\nc\n").status.success());
     }
-    cluster.ok(&["cursor", "move", "orders", "billing", "--to", "2"]);
+    cluster.ok(&["cursor", "move", "orders", "billing", "--to", "2", "--partition", "0"]);
     assert_eq!(gateway.get(ORDERS).with(200)["consumer_groups"][0]["lag"], 4);
 
     assert_eq!(gateway.send("DELETE", "/v1/logs/orders%2F2", &[], b"").status, 204);

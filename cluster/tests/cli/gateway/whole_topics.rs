@@ -60,11 +60,9 @@ fn pages_of_a_topic_have_each_record_row_and_cursor_once() {
 #[test]
 fn an_answer_says_what_it_leaves_out_and_a_topics_worker_gets_the_compacted_records() {
     let (cluster, gateway) = with_users();
-    cluster.ok(&["log", "trim", "users", "--before", "3"]);
-    let read = gateway.get("/v1/logs/users/records");
-    assert_eq!(read.header("quorate-partitions"), Some("2"));
+    cluster.ok(&["log", "trim", "users", "--partition", "0", "--before", "3"]);
+    let read = gateway.get("/v1/logs/users/records?partition=0");
     assert_eq!(read.header("quorate-skips-compacted"), Some("true"));
-    assert_eq!(gateway.get("/v1/logs/users/row?key=cy").header("quorate-partitions"), None);
 
     gateway.send("PUT", "/v1/logs/users%2F1/cursors/c", &[], br#"{"to": "end"}"#).with(201);
     let claim = json!({"member": format!("{:032x}", 1), "wait_ms": 30_000});

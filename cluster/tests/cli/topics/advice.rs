@@ -61,7 +61,7 @@ fn no_log_takes_the_name_of_a_lost_partition() {
 #[test]
 fn the_advice_after_recreating_the_first_partition_names_the_topic() {
     let cluster = with_topic();
-    cluster.ok(&words("log delete t --yes"));
+    cluster.ok(&words("log delete t --partition 0 --yes"));
     let said = text(&cluster.quorate(&words("topic recreate t --partition 0")).stderr);
     cluster.paste_ok(quoted_command(&said));
 }
@@ -97,9 +97,6 @@ fn hints_name_only_what_helps() {
     let csv = cluster.quorate_with(&words("topic produce t --key-field id"), b"id,name\n1,ada\n");
     let message = text(&csv.stderr);
     assert!(message.contains("--format csv") && !message.contains("--format lines"), "{message}");
-    cluster.ok(&words("put t abc hello"));
-    let notice = text(&cluster.quorate(&words("scan t")).stderr);
-    assert!(cluster.paste_ok(quoted_command(&notice)).contains("hello"));
 }
 
 #[test]

@@ -13,7 +13,7 @@ fn max_ages(cluster: &Cluster) -> Value {
 fn the_retention_of_one_partition_is_reported_and_spreads_only_if_a_change_names_it() {
     let cluster = Cluster::another(4);
     cluster.ok(&words("topic create t --partitions 3"));
-    cluster.ok(&words("log retention t --max-age 1h"));
+    cluster.ok(&words("log retention t --partition 0 --max-age 1h"));
     let difference = "retention.ms is 3600000 in partition 0, but -1 in partition 1";
     assert!(cluster.ok(&words("topic describe t")).contains(difference));
     let unrelated = cluster.quorate(&words("topic configure t --set max.message.bytes=5000"));
@@ -36,7 +36,7 @@ fn a_recreated_first_partition_has_the_latest_settings() {
     let lose_and_recreate = |logs: &[&str]| {
         let before = settings();
         for log in logs {
-            cluster.ok(&["log", "delete", log, "--yes"]);
+            cluster.ok(&["log", "delete", log, "--partition", "0", "--yes"]);
         }
         cluster.ok(&words("topic recreate t --all"));
         assert_eq!(settings(), before);
@@ -54,9 +54,9 @@ fn an_outdated_copy_of_the_settings_deletes_nothing() {
     let cluster = Cluster::another(4);
     cluster.ok(&words("topic create t --partitions 2 --max-age 1h"));
     for log in ["t", "t/1"] {
-        cluster.ok(&["log", "retention", log, "--max-age", "2h"]);
+        cluster.ok(&["log", "retention", log, "--partition", "0", "--max-age", "2h"]);
     }
-    cluster.ok(&words("log delete t --yes"));
+    cluster.ok(&words("log delete t --partition 0 --yes"));
     cluster.ok(&words("topic recreate t --all"));
     assert_eq!(max_ages(&cluster), json!(vec![7_200_000; 2]));
 }

@@ -100,18 +100,18 @@ fn an_offset_of_a_compacted_record_does_not_match_by_chance() {
     let is_refused =
         || cluster.fails(&words("put t abc stale --if-offset 0"), 1).contains("ambiguous");
     ok("put t abc read --partition 0");
-    ok("log trim t --before 1");
+    ok("log trim t --partition 0 --before 1");
     ok("delete-key t abc");
     ok("put t abc other");
     assert!(is_refused(), "while the deletion is in the log");
-    ok("log trim t --before 2");
+    ok("log trim t --partition 0 --before 2");
     assert!(is_refused(), "after the deletion was trimmed");
     ok("put t ada first");
     ok("put t ada second --if-offset 0");
 }
 
 #[test]
-fn only_calls_that_may_mean_the_topic_warn_and_only_once() {
+fn only_a_worker_of_one_log_warns_and_only_once() {
     let cluster = with_table();
     let notices = Arc::new(Mutex::new(Vec::new()));
     let given = notices.clone();
@@ -130,8 +130,9 @@ fn only_calls_that_may_mean_the_topic_warn_and_only_once() {
         worker.close().await.unwrap();
         assert_eq!(*notices.lock().unwrap(), []);
 
-        client.consume("t", "other").open().await.unwrap().close().await.unwrap();
-        client.read("t").open().await.unwrap();
+        for _ in 0..2 {
+            client.consume("t", "other").open().await.unwrap().close().await.unwrap();
+        }
     });
     assert_eq!(*notices.lock().unwrap(), [NoticeKind::OnePartition { partitions: 4 }]);
 }

@@ -52,8 +52,8 @@ fn a_read_has_all_partitions_and_names_one_that_is_lost() {
         let refusal = cluster.fails(&words(&format!("topic {line}")), 1);
         assert!(refusal.contains("partition 2 of the topic \"t\" is lost"), "{refusal}");
     }
-    assert_eq!(cluster.json(&words("cursor show t billing"))["offset"], 1);
-    ok("log delete t --yes");
+    assert_eq!(cluster.json(&words("cursor show t billing --partition 0"))["offset"], 1);
+    ok("log delete t --partition 0 --yes");
     assert!(cluster.fails(&words("topic read t"), 1).contains("partition 0 of the topic"));
 }
 
@@ -98,7 +98,7 @@ fn a_scan_merges_the_pages_of_all_partitions_and_keeps_the_newest_row() {
 fn compacted_keys_reach_readers_and_workers_and_a_failing_one_becomes_a_dead_letter() {
     let cluster = with_records("cy:a\ncy:b\nabc:c\nabc:d\n");
     let ok = |line: &str| cluster.ok(&words(line));
-    ok("log trim t --before 2");
+    ok("log trim t --partition 0 --before 2");
     ok("log trim t/3 --before 2");
     assert_eq!(ok("topic read t"), "b\nd\n");
     assert_eq!(ok("read t/3 --compacted"), "d\n");

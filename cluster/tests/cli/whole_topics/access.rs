@@ -81,6 +81,42 @@ fn the_hint_of_a_command_about_a_topic_names_the_rule_for_all_partitions() {
 }
 
 #[test]
+fn a_change_of_a_topic_has_only_the_permissions_of_its_caller() {
+    let site = secured('a', "--allow read,append,fence,configure,delete:t");
+    site.ok(&words("topic create t --partitions 3"));
+    let changes = ["fence t", "log retention t --max-records 5", "log read-level t eventual"];
+    let before = site.json(&words("log list t"));
+    for line in changes {
+        has(&exits(&site, line, 1), ":t/#");
+    }
+    exits(&site, "log delete t --yes", 1);
+    assert_eq!(site.json(&words("log list t")), before);
+
+    site.ok(&words("access add service --allow read,fence,configure,delete:t/#"));
+    for line in changes {
+        exits(&site, line, 0);
+    }
+    let last = site.json(&words("log describe t/2"));
+    assert_eq!(last["writer_epoch"], 1);
+    assert_eq!(last["retention"]["max_records"], 5);
+    exits(&site, "log delete t --yes", 0);
+    assert_eq!(site.json(&words("log list t"))["logs"], serde_json::json!([]));
+}
+
+#[test]
+fn the_rule_to_append_to_a_topic_lets_a_principal_schedule_and_cancel() {
+    let site = secured('a', "--allow read,append:t/#");
+    site.ok(&words("topic create t --partitions 3"));
+    let input = site.path("input").display().to_string();
+    fs::write(&input, "ada:x\n").expect("a file");
+    exits(&site, &format!("append t {input} --after 1h --id a --key-separator :"), 0);
+    exits(&site, "scan t --scheduled", 0);
+    exits(&site, "delete-key t a --scheduled", 0);
+    site.ok(&words("log create other"));
+    has(&exits(&site, &format!("append other {input} --after 1h"), 1), ":other");
+}
+
+#[test]
 fn a_tenant_removes_no_hold_by_an_archives_name() {
     let site = secured('a', "--allow read,configure:team/*");
     site.ok(&words("log create team/l --max-records 2"));

@@ -52,7 +52,7 @@ fn add_partitions(site: &Site, topic: &str, indexes: Range<u32>) {
 
 /// Whether the log has exactly the record that [`fill`] appends.
 fn is_filled(cluster: &Cluster, log: &str) -> bool {
-    cluster.quorate(&["read", log]).stdout == format!("{log}\n").as_bytes()
+    cluster.quorate(&["read", log, "--partition", "0"]).stdout == format!("{log}\n").as_bytes()
 }
 
 fn is_whole(cluster: &Cluster, topic: &str, partitions: u32) -> bool {

@@ -63,7 +63,7 @@ fn sdk_at(world: &World, site: usize) -> Result<Client> {
         }
         builder.ca_file(site.own("ca.pem")).token_file(client_token(&world.site(0)))
     };
-    Ok(builder(0).other_site(builder(1)).build()?)
+    Ok(builder(0).other_site(builder(1)).single_logs(true).build()?)
 }
 
 impl Connection {

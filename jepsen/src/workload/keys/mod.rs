@@ -1,10 +1,14 @@
 //! A topic that is written by key, and two cursors whose workers share its partitions. All use the
-//! Rust SDK. `clients` has their loops, and `checker` the rules.
+//! Rust SDK. `clients` has their loops, and `checker` the rules. `changes` fences and changes another topic.
 
+mod changes;
 mod checker;
 mod clients;
 
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU64, Ordering},
+};
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_client::topic::{Settings, Topic, TopicError, log_name};
@@ -12,6 +16,7 @@ use quorate_jepsen_core::history::Event;
 use tokio::task::JoinSet;
 
 use self::{
+    changes::Changer,
     checker::{Evidence, Item},
     clients::{ATOMIC, PLAIN, Scene, item, results_of},
 };
@@ -35,6 +40,7 @@ pub(super) struct KeysLoad {
     recorder: Recorder,
     producer: JoinSet<()>,
     workers: JoinSet<()>,
+    checked_changes: Arc<AtomicU64>,
 }
 
 impl KeysLoad {
@@ -49,9 +55,23 @@ impl KeysLoad {
             is_ending: Default::default(),
         });
         let recorder = world.recorder.clone();
-        let mut load =
-            Self { scene, site, recorder, producer: JoinSet::new(), workers: JoinSet::new() };
+        let mut load = Self {
+            scene,
+            site,
+            recorder,
+            producer: JoinSet::new(),
+            workers: JoinSet::new(),
+            checked_changes: Arc::default(),
+        };
         load.insist("creating the topic", async || load.create().await).await?;
+        let changer = Changer {
+            client: world.site(site).client_for_topics()?,
+            topic: format!("{}-changed", load.scene.topic),
+            recorder: load.recorder.clone(),
+            checked: load.checked_changes.clone(),
+        };
+        load.insist("creating the second topic", async || changer.create().await).await?;
+        load.workers.spawn(changer.run());
         let seed = world.seed.fork(&load.scene.topic);
         for cursor in [ATOMIC, PLAIN] {
             for worker in 0..WORKERS {
@@ -117,10 +137,12 @@ impl KeysLoad {
         let deaths = self.scene.deaths.load(Ordering::Relaxed);
         let records = evidence.produced.len();
         let dead = evidence.dead.len();
+        let changes = self.checked_changes.load(Ordering::Relaxed);
         let summary = format!(
-            "the topic had {records} records, {dead} dead letters, and {deaths} workers that died"
+            "the topic had {records} records, {dead} dead letters, and {deaths} workers that died; \
+             {changes} changes of a topic were checked"
         );
-        match deaths == 0 || records == 0 {
+        match deaths == 0 || records == 0 || changes == 0 {
             true => self.recorder.not_covered(summary),
             false => self.recorder.summarize(summary),
         }

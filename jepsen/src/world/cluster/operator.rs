@@ -118,8 +118,13 @@ impl Cluster {
         machine.run(command()?).await
     }
 
-    /// A client of the SDK, as the administrator.
+    /// A client of the SDK, as the administrator. The checks name each partition's log on purpose.
     pub fn client(&self) -> Result<Client> {
+        Ok(self.client_for_topics()?.single_logs())
+    }
+
+    /// The same, with which a topic's name means all its partitions.
+    pub fn client_for_topics(&self) -> Result<Client> {
         // The last release's nodes can write a past.
         let is_released = self.rack.programs.folder.is_some();
         let mut builder =

@@ -15,6 +15,7 @@
 //! - `table`: the principals of the cluster, as this node has applied them.
 //! - `outdated`: gets the latest rules before they refuse a call, or are shown.
 //! - `partitions`: the logs that a rule about a topic covers; `exclusive`: the names that `own` reserves.
+//! - `schedules`: the log whose rules cover a schedule.
 //! - `quota`: how much a principal appends.
 //! - `copy`: copies changes from group 0 to the other groups.
 //! - `carried`: the revocations that links carry between sites.
@@ -45,6 +46,7 @@ mod quota;
 mod refusals;
 mod revocation;
 mod salvage;
+mod schedules;
 mod service;
 mod strangers;
 mod table;
@@ -337,9 +339,15 @@ impl Access {
             let mut first_refusal = None;
             let mut has_any = false;
             for need in &needs {
-                let grant = |action| principal.map_or(Grant::No, |p| p.grant(action, need.1));
-                let grant = grant(need.0).max(request.instead().map_or(Grant::No, grant));
-                let checked = self.check_need(context, &name, need, grant, doubted);
+                let grant_on = |log| {
+                    let grant = |action| principal.map_or(Grant::No, |p| p.grant(action, log));
+                    grant(need.0).max(request.instead().map_or(Grant::No, grant))
+                };
+                let mut need = *need;
+                if grant_on(need.1) == Grant::No {
+                    need.1 = schedules::target(context, need, doubted)?.or(need.1);
+                }
+                let checked = self.check_need(context, &name, &need, grant_on(need.1), doubted);
                 has_any |= checked.is_ok();
                 first_refusal = first_refusal.or(checked.err());
             }
@@ -458,6 +466,11 @@ impl Access {
         let Some(name) = &caller.principal else { return Ok(true) };
         let table = self.table(context)?;
         let grant = table.principals.get(name).map_or(Grant::No, |p| p.grant(action, log));
+        if grant == Grant::No
+            && let Some(target) = schedules::target(context, (action, log), &mut None)?
+        {
+            return self.may(context, caller, action, Some(target));
+        }
         match (grant, log) {
             (Grant::IfPartition, Some(log)) => self.partitions.is_covered(context, name, log),
             _ => Ok(grant == Grant::Yes),

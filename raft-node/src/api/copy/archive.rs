@@ -6,6 +6,7 @@ use quorate_proto::copy::v1::{
     HoldNewLogsRequest, HoldNewLogsResponse, HoldingArchive, InspectRequest, InspectResponse,
     ReportArchiveRequest, ReportArchiveResponse, SetArchiveReadsRequest, SetArchiveReadsResponse,
 };
+use quorate_proto::v1::LogInfo;
 use quorate_state_machine::{
     access::{AUDIT_LOG, Action, Logs},
     archive::{CURSOR_PREFIX, Patterns, Report},
@@ -22,6 +23,8 @@ use crate::{
         cursors::at_most,
         errors::ApiError,
         links, logs,
+        relay::Errand,
+        topics::Whole,
     },
     replicas::FIRST,
 };
@@ -67,7 +70,15 @@ pub(super) async fn set_reads(
     let (name, group) = context.locate(&request.name)?;
     let (enabled, incarnation) = (request.enabled, request.incarnation.map(Incarnation));
     let command = SetArchiveReads { name, enabled, incarnation };
+    let errand = Errand::new(context, &caller, deadline);
+    let whole = Whole::begin(errand, Some(&request.name), &request).await?;
     let (_, log) = context.execute(group, caller.asks(command), deadline).await?;
+    let for_log = move |log: LogInfo| SetArchiveReadsRequest {
+        name: log.name,
+        incarnation: Some(log.incarnation),
+        enabled,
+    };
+    whole.spread(Vec::new(), for_log).await?;
     Ok(SetArchiveReadsResponse { log: Some(logs::info(group, &log)) })
 }
 

@@ -230,7 +230,7 @@ pub(super) fn batches(
 }
 
 fn batch(intake: Intake<'_>, wire: StoredBatch, may_pack: bool) -> Result<CopiedBatch, ApiError> {
-    let batch = intake.check(Sent::copied(&wire)?, || may_pack)?;
+    let (batch, _) = intake.check(Sent::copied(&wire)?, || may_pack)?;
     if batch.count != wire.count {
         return Err(ApiError::invalid(format!(
             "the batch at offset {} has {} records, not {} as stated",

@@ -89,6 +89,12 @@ impl ApiError {
         Self::of_write(ErrorKind::Unavailable, effect, message)
     }
 
+    /// The failure of a step after others that have taken effect.
+    pub(in crate::api) fn of_unknown_effect(mut self) -> Self {
+        self.0.set_effect(Effect::Unknown);
+        self
+    }
+
     /// The last refusal, when no replica of a group has served a relayed read.
     pub(in crate::api) fn about_group(mut self, group: GroupId) -> Self {
         self.0.message = format!("no replica of group {group} can serve this; {}", self.0.message);

@@ -5,12 +5,14 @@
 //! principal's rules too. A relayed call is never relayed again.
 //!
 //! - `available`: calls about all groups, which may leave out those that don't answer.
+//! - `client`: the SDK, for a caller's work in several groups.
 //! - `connections`: to the other nodes.
 //! - `reads`: calls that read one log; `unmet`: those that this replica is too stale for.
 //! - `writes`: calls that change a log; `appends`: streams of appends.
 
 pub(super) mod appends;
 mod available;
+mod client;
 mod connections;
 pub(super) mod reads;
 pub(super) mod unmet;

@@ -81,6 +81,8 @@ async fn a_log_that_becomes_a_table_stores_plain_batches_and_filters_its_packed_
         limits: Some(Default::default()),
         cleanup: Some(CleanupChange { cleanup, retention: None, unset: None }),
         incarnation: None,
+        single_log: false,
+        revive: false,
     };
     logs.set_table_limits(change).await.expect("a table");
     send(&mut logs, part).await.unwrap();

@@ -25,7 +25,7 @@ use quorate_kit::{
 use serde_json::json;
 
 use crate::{
-    answers, json,
+    json,
     names::{INCARNATION, LAST_EVENT_ID, POSITION},
     operations::{Input, Operation},
     problem::Problem,
@@ -34,7 +34,7 @@ use crate::{
 
 pub const OPERATIONS: &[Operation] =
     &[Operation::new("GET", "/v1/logs/{name}/changes", |i| Box::pin(changes(i)))
-        .query(&["prefix", "state_interval", "max_staleness", "bookmark"])
+        .per_partition(&["partition", "prefix", "state_interval", "max_staleness", "bookmark"])
         .headers(&[LAST_EVENT_ID, POSITION, INCARNATION])];
 
 const MIN_STATE_INTERVAL: Duration = Duration::from_millis(100);
@@ -110,11 +110,6 @@ async fn changes(Input { client, call, stopping, .. }: Input<'_>) -> Result<Resp
         Ok(opened) => opened,
         Err(error) => return tail::refusal(error.into(), resumed.is_some()),
     };
-    let partitions = match &phase {
-        Phase::Scanning(scanner) => scanner.header().partitions,
-        Phase::Tailing(tailer, _) => tailer.header().partitions,
-        Phase::Scan(_) | Phase::Tail(_) => 0,
-    };
     let rest = stream::unfold(Some((wanted, phase)), |going| async move {
         let (wanted, phase) = going?;
         Some(match wanted.step(phase).await {
@@ -125,9 +120,7 @@ async fn changes(Input { client, call, stopping, .. }: Input<'_>) -> Result<Resp
     // The sender lives as long as the gateway.
     let stopped = async move { stopping.wait_for(|stopping| *stopping).await.is_ok() };
     let all = stream::iter([first]).chain(rest).take_until(stopped);
-    let mut answer = events(Body::from_stream(all.map(Ok::<String, Infallible>)));
-    answers::omissions(&mut answer, partitions, false);
-    Ok(answer)
+    Ok(events(Body::from_stream(all.map(Ok::<String, Infallible>))))
 }
 
 impl Wanted {

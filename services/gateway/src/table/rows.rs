@@ -26,7 +26,8 @@ pub const OPERATIONS: &[Operation] = &[
         .query(&["partition", "max_staleness", "bookmark"])
         .headers(&[POSITION, INCARNATION]),
     Operation::new("GET", "/v1/logs/{name}/rows", |i| Box::pin(scan(i)))
-        .query(&[
+        .per_partition(&[
+            "partition",
             "prefix",
             "from_key",
             "to_key",

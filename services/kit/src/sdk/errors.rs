@@ -86,25 +86,10 @@ fn connection_advice(failure: ConnectionFailure) -> Option<&'static str> {
 
 /// The advice for a principal that lacks a rule.
 pub fn advice_to_allow(principal: &str, rule: &str) -> String {
-    advice_to_allow_all(principal, &[rule])
-}
-
-fn advice_to_allow_all(principal: &str, rules: &[impl AsRef<str>]) -> String {
-    let options = rules.iter().map(|rule| format!(" --allow {}", shell::word(rule.as_ref())));
-    format!("{ALLOW}{} {}", options.collect::<String>(), shell::operand(principal))
+    format!("{ALLOW} --allow {} {}", shell::word(rule), shell::operand(principal))
 }
 
 impl Failure {
-    /// If a rule is missing, advises all `rules` that the task needs. The cluster names only the first.
-    #[must_use]
-    pub fn needing(self, rules: &[String]) -> Self {
-        let Some(ErrorReason::MissingRule { principal, .. }) = self.detail.reason() else {
-            return self;
-        };
-        let advice = advice_to_allow_all(principal, rules);
-        self.advise(advice)
-    }
-
     /// If a rule for one of the topic's partitions is missing, advises the rule for all of them.
     #[must_use]
     pub fn for_topic(self, topic: &str) -> Self {
@@ -153,6 +138,12 @@ fn advice(error: &Error) -> Option<String> {
         // These messages have their own advice. A new log would be in a lost partition's way.
         Some(ErrorReason::LostPartition | ErrorReason::ExpiredToken) => return None,
         Some(ErrorReason::UnknownTopic) => return Some(LIST_TOPICS.into()),
+        Some(ErrorReason::Partitioned) if error.effect() == quorate_client::Effect::None => {
+            return Some(
+                "--partition N names one partition; for all of them, see quorate topic --help"
+                    .into(),
+            );
+        }
         _ => {}
     }
     // The node is healthy, and the other replicas don't have these records either.

@@ -175,6 +175,7 @@ fn create(log: &str) -> Command {
         retention: None,
         table: None,
         attributes: None,
+        writer_epoch: None,
     }
     .into()
 }
