@@ -217,6 +217,11 @@ func (c *Client) describeCursors(
 		}))
 	if err == nil {
 		err = c.checkWhole(log, answer.Header, "Client.ListCursors or TopicLag")
+	} else if err.Kind == ErrCursorNotFound && cursor != "" && !c.asLogs {
+		// Another partition may have it.
+		if _, refusal := c.describeCursors(ctx, log, "", "", consistency); refusal != nil {
+			err = refusal
+		}
 	}
 	return answer, err
 }

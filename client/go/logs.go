@@ -297,7 +297,7 @@ func (c *Client) SetReadLevel(
 	ctx context.Context, name string, level ReadLevel, options ChangeOptions,
 ) (LogInfo, error) {
 	request := &pb.SetReadLevelRequest{
-		Name: name, ReadLevel: level.toWire(), Incarnation: optional(options.Incarnation),
+		Name: name, ReadLevel: level.toWire(), Incarnation: optional(options.Incarnation), SingleLog: c.asLogs,
 	}
 	answer, at, err := perform(ctx, c, writeCall(name, true), unary(c, true,
 		func(ctx context.Context, stub pb.LogServiceClient) (*pb.SetReadLevelResponse, error) {

@@ -3,8 +3,8 @@ package quorate
 import pb "quorate/internal/quoratev1"
 
 // AsLogs returns the same client, for which a topic's name means only the log of its partition 0. Without it, a call
-// covers all partitions, or is refused ([Error.Partitioned]). [Client.Fence] and [Client.SetReadLevel] cover all
-// partitions in either case. Closing one client closes both.
+// covers all partitions, or is refused ([Error.Partitioned]). [Client.Fence] covers all partitions in either case.
+// Closing one client closes both.
 func (c *Client) AsLogs() *Client {
 	variant := *c
 	variant.asLogs = true

@@ -192,7 +192,12 @@ impl Client {
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
         let read_level = read_level.to_log();
-        let request = wire::SetReadLevelRequest { name: name.to_owned(), read_level, incarnation };
+        let request = wire::SetReadLevelRequest {
+            name: name.to_owned(),
+            read_level,
+            incarnation,
+            single_log: self.names_single_logs(),
+        };
         let (answer, endpoint) = self.call_leader(name, &request).await?;
         self.confirm(name, &endpoint, answer.stamp.as_ref());
         present(answer.log, "log")

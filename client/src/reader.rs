@@ -188,7 +188,7 @@ impl Read {
             }
         };
         reading.answered(&header);
-        self.client.check_whole(&self.log, &header, "read")?;
+        self.client.check_whole(&self.log, &header)?;
         if header.skips_compacted {
             self.client.note(&self.log, "read", crate::NoticeKind::SkipsCompacted);
         }

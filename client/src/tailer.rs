@@ -219,7 +219,7 @@ impl Tailer {
                 },
                 Ok(Some(message)) => {
                     if let Some(header) = &message.header {
-                        self.client.check_whole(&self.request.log, header, "tail")?;
+                        self.client.check_whole(&self.request.log, header)?;
                     }
                     self.note(&message);
                     self.receive(message)?;

@@ -9,16 +9,15 @@ use crate::{
 };
 
 impl Client {
-    /// Refuses an answer about partition 0 of several, unless the program means only that log. `instead` is the call
-    /// that covers them all.
-    pub(crate) fn check_whole(&self, log: &str, header: &ReadHeader, instead: &str) -> Result<()> {
+    /// Refuses an answer about partition 0 of several, unless the program means only that log.
+    pub(crate) fn check_whole(&self, log: &str, header: &ReadHeader) -> Result<()> {
         let partitions = header.partitions;
         if partitions <= 1 || self.names_single_logs() {
             return Ok(());
         }
         let message = format!(
             "{log:?} is a topic with {partitions} partitions, and this call can't cover them all. Use \
-             the {instead} for topics, or name the partition"
+             a call for topics, or name the partition"
         );
         Err(Error::invalid(message).with_reason(Some(ErrorReason::Partitioned)))
     }

@@ -43,7 +43,7 @@ fn fill(store: &Store, recent: &TailCache) {
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: quorate_state_machine::command::Inherited::NOTHING,
     });
     let bytes = encode([RecordRef { value: &[7; 128], ..RecordRef::default() }]);
     let batch = Batch::validate(bytes, None).expect("a valid batch");

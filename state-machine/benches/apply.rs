@@ -114,7 +114,7 @@ fn apply(c: &mut Criterion) {
                 retention: None,
                 table: None,
                 attributes: None,
-                writer_epoch: None,
+                inherited: quorate_state_machine::command::Inherited::NOTHING,
             });
             memory.apply(&[item(1, pack(&[create]))]).expect("sound");
             // Some history, so that there are rows to read.

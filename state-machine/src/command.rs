@@ -30,7 +30,7 @@ pub use crate::{
         commit::{CommitCursor, Decided, GroupOwner},
     },
     group::{commands::*, fork::ForkGroup},
-    logs::commands::*,
+    logs::{commands::*, inherited::Inherited},
     lost::commands::GiveUpRecords,
     mirror::{change::*, commands::*},
     placement::SetPlacement,

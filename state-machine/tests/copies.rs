@@ -446,7 +446,7 @@ fn queue_of(on_full: OnFull) -> Group {
         retention,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: Inherited::NOTHING,
     });
     (0..5).for_each(|_| drop(group.ok(append(None, None))));
     group

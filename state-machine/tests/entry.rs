@@ -88,7 +88,7 @@ fn command() -> impl Strategy<Value = Command> {
                 name,
                 if_absent,
                 read_level,
-                retention, table: None, attributes: None, writer_epoch: None })
+                retention, table: None, attributes: None, inherited: quorate_state_machine::command::Inherited::NOTHING })
         ),
         1 => (name(), retention(), incarnation()).prop_map(|(name, retention, incarnation)| {
             Command::SetRetention(SetRetention { name, retention, incarnation })

@@ -33,7 +33,7 @@ fn with_log(level: FormatLevel, retention: Option<Retention>, table: Option<Limi
         retention,
         table,
         attributes: None,
-        writer_epoch: None,
+        inherited: quorate_state_machine::command::Inherited::NOTHING,
     });
     group
 }

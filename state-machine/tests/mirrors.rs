@@ -42,7 +42,7 @@ pub(super) fn create_log() -> CreateLog {
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: Inherited::NOTHING,
     }
 }
 

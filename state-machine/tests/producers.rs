@@ -52,7 +52,7 @@ impl Group {
             retention: None,
             table: None,
             attributes: None,
-            writer_epoch: None,
+            inherited: quorate_state_machine::command::Inherited::NOTHING,
         })]);
         this
     }

@@ -46,7 +46,8 @@ fn a_log_is_not_fenced_while_records_wait_for_it() {
 #[test]
 fn a_partition_that_begins_with_an_epoch_refuses_other_writers() {
     let mut group = site();
-    group.ok(CreateLog { writer_epoch: Some(WriterEpoch(7)), ..create("t/1") });
+    let inherited = Inherited { writer_epoch: Some(WriterEpoch(7)), ..Inherited::NOTHING };
+    group.ok(CreateLog { inherited, ..create("t/1") });
     assert_eq!(log(&group, "t/1").unwrap().writer_epoch, Some(WriterEpoch(7)));
     assert!(group.run(append("t/1", 1)).is_err());
     group.ok(Fence { name: name("t/1"), ..fence() });

@@ -64,7 +64,7 @@ pub(super) fn create(table: Option<Limits>) -> CreateLog {
         retention: None,
         table,
         attributes: None,
-        writer_epoch: None,
+        inherited: Inherited::NOTHING,
     }
 }
 

@@ -71,7 +71,12 @@ impl Client {
         enabled: bool,
         incarnation: Option<u64>,
     ) -> Result<LogInfo> {
-        let request = SetArchiveReadsRequest { name: log.to_owned(), enabled, incarnation };
+        let request = SetArchiveReadsRequest {
+            name: log.to_owned(),
+            enabled,
+            incarnation,
+            single_log: self.names_single_logs(),
+        };
         let (answer, _) = self.call_leader(log, &request).await?;
         present(answer.log, "log")
     }

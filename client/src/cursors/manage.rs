@@ -3,7 +3,12 @@
 use quorate_proto::v1 as wire;
 
 use super::{CursorChange, CursorHold, CursorInfo, CursorMode, CursorPlace, ms};
-use crate::{client::Client, consistency::Consistency, errors::Result, logs::present};
+use crate::{
+    client::Client,
+    consistency::Consistency,
+    errors::{ErrorKind, Result},
+    logs::present,
+};
 
 impl Client {
     /// Returns the cursors of a log, sorted by name, with how far they are behind and who works on them.
@@ -40,11 +45,21 @@ impl Client {
         let mut all = Vec::new();
         let mut page_token = String::new();
         loop {
-            let page = self.describe_cursors(log, name, page_token, consistency).await?;
+            let page = match self.describe_cursors(log, name, page_token, consistency).await {
+                // Another partition may have it.
+                Err(error)
+                    if error.kind() == ErrorKind::CursorNotFound && !self.names_single_logs() =>
+                {
+                    let all = self.describe_cursors(log, "", String::new(), consistency).await?;
+                    self.check_whole(log, &all.header.unwrap_or_default())?;
+                    return Err(error);
+                }
+                page => page?,
+            };
             all.extend(page.cursors);
             if page.next_page.is_empty() || cursor.is_some() {
                 let header = page.header.unwrap_or_default();
-                self.check_whole(log, &header, "report of lag")?;
+                self.check_whole(log, &header)?;
                 return Ok((all, header));
             }
             page_token = page.next_page;

@@ -155,7 +155,7 @@ impl Scan {
             client.learn(log, &endpoint, &header);
             client.learn_level(log, reading.required(), &header);
             reading.answered(&header);
-            client.check_whole(log, &header, "scan")?;
+            client.check_whole(log, &header)?;
             let answers = Ok(Some(answers.into()));
             let rows = Vec::new().into_iter();
             let transport = client.shared.transport_to(&endpoint).clone();

@@ -266,7 +266,7 @@ impl Tail {
                 }
             };
             reading.answered(&header);
-            self.client.check_whole(&self.log, &header, "tail")?;
+            self.client.check_whole(&self.log, &header)?;
             if header.skips_compacted {
                 self.client.note(&self.log, "tail", crate::NoticeKind::SkipsCompacted);
             }

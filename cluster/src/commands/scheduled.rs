@@ -34,7 +34,8 @@ pub async fn list(args: &ScanArgs, global: &Global, output: Output) -> Result<()
     let limit = args.limit.unwrap_or(u64::MAX);
     while let Some(from_id) = next_id.filter(|_| writer.written() < limit) {
         let page_size = (limit - writer.written()).min(PAGE) as usize;
-        let page = schedule.list_from(from_id, page_size).await?;
+        let page = schedule.list_from(from_id, page_size).await;
+        let page = page.map_err(|error| Failure::from(error).for_topic(&args.log, Some("view")))?;
         for record in page.records.iter().take_while(|record| is_wanted(&record.id)) {
             writer.scheduled(record)?;
         }
@@ -52,7 +53,9 @@ pub async fn cancel(args: &ChangeArgs, global: &Global, output: Output) -> Resul
     let id = args.key_form.bytes(&args.row_key)?;
     let client = sdk::client(global)?.with_timeout(global.append_timeout());
     let client = client.with_acknowledgement(args.ack.into());
-    let cancelled = client.schedule(&args.log).cancel(id.clone()).await?;
+    let cancelled = client.schedule(&args.log).cancel(id.clone()).await;
+    let cancelled = cancelled
+        .map_err(|error| Failure::from(error).for_topic(&args.log, Some("append,read")))?;
     client.close().await;
     let id = escaped(&id);
     let text = || if cancelled { format!("cancelled \"{id}\"\n") } else { String::new() };

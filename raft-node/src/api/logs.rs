@@ -87,10 +87,11 @@ pub(super) async fn create(
     let attributes = attributes.map(attributes::from_wire).transpose()?;
     let guard =
         super::partition_guard::check(context, &caller, &name, attributes.as_ref(), deadline);
-    let writer_epoch = Box::pin(guard).await?;
+    let inherited = Box::pin(guard).await?;
+    let read_level = read_level.filter(|_| inherited.read_level.is_none());
     let if_absent = request.if_absent;
     let command =
-        CreateLog { name, if_absent, read_level, retention, table, attributes, writer_epoch };
+        CreateLog { name, if_absent, read_level, retention, table, attributes, inherited };
     let (outcome, (log, created)) = context.execute(group, caller.asks(command), deadline).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(CreateLogResponse { log: Some(info(group, &log)), created, position, stamp })
@@ -230,13 +231,15 @@ pub(super) async fn set_read_level(
         incarnation: request.incarnation.map(Incarnation),
     };
     let errand = Errand::new(context, &caller, deadline);
-    let whole = Whole::begin(errand, Some(&request.name), &request).await?;
+    let topic = (!request.single_log).then_some(request.name.as_str());
+    let whole = Whole::begin(errand, topic, &request).await?;
     let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
     let read_level = request.read_level;
     let for_log = move |log: LogInfo| SetReadLevelRequest {
         name: log.name,
         incarnation: Some(log.incarnation),
         read_level,
+        single_log: true,
     };
     whole.spread(Vec::new(), for_log).await?;
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);

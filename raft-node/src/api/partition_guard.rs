@@ -1,5 +1,5 @@
 //! Refuses to create an unrelated log under the name of a topic's missing partition, where it would block the repair.
-//! A log that is created as that partition gets the topic's writer epoch.
+//! A log that is created as that partition inherits the topic's writer epoch and switches.
 //!
 //! Another log of the topic is the witness, and may be in another group, so apply can't decide this. If that group has no
 //! majority, any of its replicas answers. If none does, the log is created: most names belong to no topic, and their
@@ -13,6 +13,7 @@ use quorate_proto::{
 };
 use quorate_state_machine::{
     attributes::Attributes,
+    command::Inherited,
     level::FormatLevel,
     store::ReadView,
     types::{GroupId, LogName, WriterEpoch},
@@ -72,46 +73,46 @@ impl Place<'_> {
     }
 }
 
-/// Checks the creation of a log with these attributes, and returns the writer epoch that it begins with.
+/// Checks the creation of a log with these attributes, and returns what it inherits.
 pub(super) async fn check(
     context: &Context,
     caller: &Caller,
     name: &LogName,
     attributes: Option<&Attributes>,
     deadline: Deadline,
-) -> Result<Option<WriterEpoch>, ApiError> {
+) -> Result<Inherited, ApiError> {
     let (topic, index) = topics::split_name(name.as_str()).unwrap_or((name.as_str(), 0));
     let mark = if index == 0 { ID } else { PARTITION_OF };
     let is_marked = attributes.is_some_and(|all| all.entries().contains_key(mark));
     let lookup = Lookup { context, caller, deadline };
     if !topics::is_topic_name(topic) || is_marked && index == 0 {
-        return Ok(None);
+        return Ok(Inherited::NOTHING);
     }
     if is_marked {
-        return lookup.epoch_of(topic, name).await;
+        return lookup.inherited_from(topic, name).await;
     }
     let place = Place { topic, index };
     let witness = place.witness();
     // Apply answers for a log that exists.
     if matches!(lookup.find(name.as_str(), Level::Eventual).await, Ok(Some(_))) {
-        return Ok(None);
+        return Ok(Inherited::NOTHING);
     }
     let reserves = |log: &LogInfo| place.is_reserved_by(log);
     let seen = lookup.find(&witness, Level::Eventual).await.ok().flatten().filter(reserves);
     // Nearly every name could be that of a partition 0, so those wait for no quorum without a reason.
     if index == 0 && seen.is_none() {
-        return Ok(None);
+        return Ok(Inherited::NOTHING);
     }
     let found = lookup.find(&witness, Level::Linearizable).await.unwrap_or(seen).filter(reserves);
-    let Some(found) = found else { return Ok(None) };
+    let Some(found) = found else { return Ok(Inherited::NOTHING) };
     // A relayed lookup has the caller's permissions, and the answer must not depend on where the group runs.
     if !context.access.may_see(context, caller, &witness)? {
-        return Ok(None);
+        return Ok(Inherited::NOTHING);
     }
     // This replica may have been behind. Without a majority, the creation would fail too.
     let (_, group) = context.locate(name.as_str())?;
     match read::view(context, group, None, deadline).await?.state.log(name)? {
-        Some(_) => Ok(None),
+        Some(_) => Ok(Inherited::NOTHING),
         None => Err(place.refusal(&found)),
     }
 }
@@ -123,20 +124,26 @@ struct Lookup<'a> {
 }
 
 impl Lookup<'_> {
-    /// A topic counts a partition before that is created. So a fence that this read doesn't show covers the partition.
-    async fn epoch_of(
+    /// A topic counts a partition before that is created. So a change that this read doesn't show covers the partition.
+    async fn inherited_from(
         &self,
         topic: &str,
         partition: &LogName,
-    ) -> Result<Option<WriterEpoch>, ApiError> {
+    ) -> Result<Inherited, ApiError> {
         let (_, group) = self.context.locate(partition.as_str())?;
         if self.context.replicas.get(group)?.group().state().level() < FormatLevel::V0_11 {
-            return Ok(None);
+            return Ok(Inherited::NOTHING);
         }
         match self.find(topic, Level::Linearizable).await {
-            Ok(first) => Ok(first.and_then(|log| log.writer_epoch).map(WriterEpoch)),
+            Ok(Some(first)) => Ok(Inherited {
+                writer_epoch: first.writer_epoch.map(WriterEpoch),
+                read_level: read::read_level(first.read_level)?,
+                archive_reads: first.archive_reads,
+                expiry_off: first.table.is_some_and(|table| table.expiry_off),
+            }),
+            Ok(None) => Ok(Inherited::NOTHING),
             // Only a new topic is created by a caller that can't see it.
-            Err(error) if error.0.kind() == ErrorKind::NotAllowed => Ok(None),
+            Err(error) if error.0.kind() == ErrorKind::NotAllowed => Ok(Inherited::NOTHING),
             Err(error) => {
                 let message = format!(
                     "no log was created, because its topic can't be read: {}",

@@ -22,7 +22,7 @@ pub(crate) fn create(log: &str) -> Command {
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: quorate_state_machine::command::Inherited::NOTHING,
     }
     .into()
 }

@@ -62,7 +62,7 @@ fn create(log: usize) -> Command {
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: quorate_state_machine::command::Inherited::NOTHING,
     })
 }
 

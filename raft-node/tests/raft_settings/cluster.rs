@@ -179,7 +179,7 @@ impl Cluster {
             retention: None,
             table: None,
             attributes: None,
-            writer_epoch: None,
+            inherited: quorate_state_machine::command::Inherited::NOTHING,
         }));
         let (answer, outcome) = oneshot::channel();
         let done = move |result| drop(answer.send(result));

@@ -260,7 +260,7 @@ mod tests {
         for (method, target, headers, why) in [
             ("GET", "/v1/logs/l/records?form=7", &[][..], "unknown parameter \\\"form\\\""),
             ("GET", "/v1/logs/l/records?from=1&from=2", &[], "from is given twice"),
-            ("DELETE", "/v1/logs/l?force=1", &[], "this path has: none"),
+            ("DELETE", "/v1/logs/l?force=1", &[], "this path has: partition"),
             (
                 "POST",
                 "/v1/logs/l/records",

@@ -321,7 +321,7 @@ pub(crate) fn record<V: View>(
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: crate::command::Inherited::NOTHING,
     };
     create.apply(session, Context { principal: None, ..context })?.result.map_err(damaged)?;
     append::apply(session, context, std::slice::from_ref(part), &[])?.result.map_err(damaged)

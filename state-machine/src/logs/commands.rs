@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use super::{find, find_any, remove};
+use super::{find, find_any, inherited::Inherited, remove};
 use crate::{
     access::{self, Action, OWNER_ATTRIBUTE, Permission, PrincipalName, decided},
     apply::{Applied, Context, Done, Session, or_refuse},
     archive,
     attributes::{self, Attributes, Versioned},
-    codec::{Input, Malformed, Output, put_option, put_read_level, put_text, put_varint},
+    codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
     command::{Kinds, Replicated, answer},
     copy::commands::{put_retention, read_retention},
     cursor::lock,
@@ -43,8 +43,8 @@ const CREATE_WITH_ATTRIBUTES: u8 = 38;
 const CREATE_EXPIRING: u8 = 53;
 /// [`CREATE_EXPIRING`] for a schedule.
 const CREATE_SCHEDULE: u8 = 76;
-/// A writer epoch, followed by one of the other kinds of creation.
-const CREATE_FENCED: u8 = 90;
+/// [`Inherited`], followed by one of the other kinds of creation.
+const CREATE_PARTITION: u8 = 90;
 
 /// Option bits of [`CreateLog`]. The other bits are unused.
 const IF_ABSENT: u8 = 1;
@@ -69,8 +69,7 @@ pub struct CreateLog {
     pub table: Option<Limits>,
     /// An existing log keeps its own.
     pub attributes: Option<Attributes>,
-    /// That of its topic, so that a partition which is added is closed to earlier writers from its start.
-    pub writer_epoch: Option<WriterEpoch>,
+    pub inherited: Inherited,
 }
 
 answer!(CreateLog => Created(log: LogDescription, created: bool));
@@ -90,13 +89,13 @@ impl Replicated for CreateLog {
         (CREATE_WITH_ATTRIBUTES, FormatLevel::V0_8),
         (CREATE_EXPIRING, FormatLevel::V0_9),
         (CREATE_SCHEDULE, FormatLevel::V0_10),
-        (CREATE_FENCED, FormatLevel::V0_11),
+        (CREATE_PARTITION, FormatLevel::V0_11),
     ];
 
     fn encode(&self, out: &mut impl Output) {
-        if let Some(epoch) = self.writer_epoch {
-            out.push(CREATE_FENCED);
-            put_varint(out, epoch.0);
+        if self.inherited != Inherited::NOTHING {
+            out.push(CREATE_PARTITION);
+            self.inherited.encode(out);
         }
         let expiring = self.table.filter(|limits| limits.level() >= FormatLevel::V0_9);
         out.push(match self.retention {
@@ -134,12 +133,12 @@ impl Replicated for CreateLog {
     }
 
     fn decode(mut kind: u8, input: &mut Input<'_>) -> Result<Self, Malformed> {
-        let mut writer_epoch = None;
-        if kind == CREATE_FENCED {
-            writer_epoch = Some(WriterEpoch(input.varint()?));
+        let mut inherited = Inherited::NOTHING;
+        if kind == CREATE_PARTITION {
+            inherited = Inherited::read(input)?;
             kind = input.u8()?;
-            if kind == CREATE_FENCED || Self::KINDS.iter().all(|(known, _)| *known != kind) {
-                return Err(Malformed("a writer epoch without a creation"));
+            if kind == CREATE_PARTITION || Self::KINDS.iter().all(|(known, _)| *known != kind) {
+                return Err(Malformed("inherited settings without a creation"));
             }
         }
         let name = input.log_name()?;
@@ -177,7 +176,7 @@ impl Replicated for CreateLog {
             has_attributes = input.flag()?;
         }
         let attributes = has_attributes.then(|| Attributes::read(input)).transpose()?;
-        Ok(Self { name, if_absent, read_level, retention, table, attributes, writer_epoch })
+        Ok(Self { name, if_absent, read_level, retention, table, attributes, inherited })
     }
 
     fn permission(&self) -> Permission<'_> {
@@ -238,8 +237,8 @@ impl Replicated for CreateLog {
             );
         }
         let mut log = LogMeta::new(incarnation, session.now());
-        log.read_level = self.read_level;
-        log.writer_epoch = self.writer_epoch;
+        self.inherited.give_to(&mut log);
+        log.read_level = self.read_level.or(log.read_level);
         log.table = self.table.map(|limits| Table::new(limits, Offset(0)));
         compaction::adopt_with(session, &mut log, self.attributes.as_ref());
         log.mirroring = mirror::of_new_log(session, name, incarnation)?;

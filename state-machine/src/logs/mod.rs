@@ -1,6 +1,7 @@
 //! Logs as a whole: creating, deleting, trimming and fencing them, and their default read level.
 
 pub(crate) mod commands;
+pub(crate) mod inherited;
 
 use crate::{
     apply::{Done, Session},

@@ -187,7 +187,7 @@ fn command(plain: &Plain, ask: &Ask) -> Command {
             retention: None,
             table: None,
             attributes: None,
-            writer_epoch: None,
+            inherited: quorate_state_machine::command::Inherited::NOTHING,
         }),
         Action::Delete => Command::DeleteLog(DeleteLog { name: log, incarnation }),
         Action::Trim => Command::TrimLog(TrimLog { name: log, before: Offset(1), incarnation }),

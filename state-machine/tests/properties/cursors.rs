@@ -132,7 +132,7 @@ fn beginning() -> Vec<Command> {
             retention,
             table: None,
             attributes: None,
-            writer_epoch: None,
+            inherited: quorate_state_machine::command::Inherited::NOTHING,
         })),
     };
     vec![raise, access, create(LOG, Some(retention)), create(OUT, None)]

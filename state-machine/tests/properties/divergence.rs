@@ -60,7 +60,7 @@ fn sound() -> Memory {
             retention: None,
             table: None,
             attributes: None,
-            writer_epoch: None,
+            inherited: quorate_state_machine::command::Inherited::NOTHING,
         })],
     );
     let fence = Command::Fence(Fence { name: name(), min_epoch: None, incarnation: None });
@@ -131,7 +131,7 @@ fn a_log_that_is_missing_or_too_many() {
             retention: None,
             table: None,
             attributes: None,
-            writer_epoch: None,
+            inherited: quorate_state_machine::command::Inherited::NOTHING,
         }),
         Command::DeleteLog(DeleteLog { name: name(), incarnation: None }),
         Command::TrimLog(TrimLog { name: name(), before: Offset(0), incarnation: None }),

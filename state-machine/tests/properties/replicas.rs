@@ -66,7 +66,7 @@ fn changed(command: &Command, choice: usize) -> Command {
                 retention: None,
                 table: None,
                 attributes: None,
-                writer_epoch: None,
+                inherited: quorate_state_machine::command::Inherited::NOTHING,
             })
         }
         Command::CreateLog(CreateLog { name, if_absent, read_level, .. }) => match choice % 3 {

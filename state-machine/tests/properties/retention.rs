@@ -151,7 +151,7 @@ proptest! {
             name: name(),
             if_absent: false,
             read_level: None,
-            retention: None, table: None, attributes: None, writer_epoch: None });
+            retention: None, table: None, attributes: None, inherited: quorate_state_machine::command::Inherited::NOTHING });
         let mut items = vec![first, entry(2, START, &[create()])];
         let mut incarnation = Incarnation(2 << 16);
         let mut plain = Plain { created: START, ..Plain::default() };

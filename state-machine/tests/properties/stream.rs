@@ -281,7 +281,7 @@ impl Resolver {
                     retention: None,
                     table: None,
                     attributes: None,
-                    writer_epoch: None,
+                    inherited: quorate_state_machine::command::Inherited::NOTHING,
                 })
             }
             Intent::SetReadLevel { log, level, incarnation } => {

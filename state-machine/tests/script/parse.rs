@@ -155,7 +155,7 @@ fn command(text: &str) -> Command {
                 .contains(&"schedule")
                 .then(|| Limits { schedule: true, ..Limits::default() }),
             attributes: None,
-            writer_epoch: None,
+            inherited: quorate_state_machine::command::Inherited::NOTHING,
         }),
         "later" => {
             let id = words[2].as_bytes().to_vec();

@@ -57,7 +57,7 @@ pub fn create(log: &str) -> Command {
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: quorate_state_machine::command::Inherited::NOTHING,
     })
 }
 

@@ -4008,7 +4008,9 @@ type SetReadLevelRequest struct {
 	// LINEARIZABLE.
 	ReadLevel *ReadLevel `protobuf:"bytes,2,opt,name=read_level,json=readLevel,proto3" json:"read_level,omitempty"`
 	// Change the log only if this is its incarnation. Otherwise LOG_RECREATED.
-	Incarnation   *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	Incarnation *uint64 `protobuf:"varint,3,opt,name=incarnation,proto3,oneof" json:"incarnation,omitempty"`
+	// Change only this log, even if it is the first of a topic. Otherwise the change covers all partitions.
+	SingleLog     bool `protobuf:"varint,4,opt,name=single_log,json=singleLog,proto3" json:"single_log,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4062,6 +4064,13 @@ func (x *SetReadLevelRequest) GetIncarnation() uint64 {
 		return *x.Incarnation
 	}
 	return 0
+}
+
+func (x *SetReadLevelRequest) GetSingleLog() bool {
+	if x != nil {
+		return x.SingleLog
+	}
+	return false
 }
 
 type SetReadLevelResponse struct {
@@ -10604,12 +10613,14 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x13EndProducerResponse\x12\x14\n" +
 	"\x05known\x18\x01 \x01(\bR\x05known\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\fR\bposition\x12'\n" +
-	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\x96\x01\n" +
+	"\x05stamp\x18\x03 \x01(\v2\x11.quorate.v1.StampR\x05stamp\"\xb5\x01\n" +
 	"\x13SetReadLevelRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x124\n" +
 	"\n" +
 	"read_level\x18\x02 \x01(\v2\x15.quorate.v1.ReadLevelR\treadLevel\x12%\n" +
-	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
+	"\vincarnation\x18\x03 \x01(\x04H\x00R\vincarnation\x88\x01\x01\x12\x1d\n" +
+	"\n" +
+	"single_log\x18\x04 \x01(\bR\tsingleLogB\x0e\n" +
 	"\f_incarnation\"\x82\x01\n" +
 	"\x14SetReadLevelResponse\x12%\n" +
 	"\x03log\x18\x01 \x01(\v2\x13.quorate.v1.LogInfoR\x03log\x12\x1a\n" +

@@ -88,7 +88,8 @@ impl Run<'_> {
                 Ok(ids) => ids,
                 Err(error) => {
                     let is_uncertain = error.effect() == Effect::Unknown && self.args.id.is_none();
-                    let failure = Failure::from(error);
+                    let actions = if self.args.id.is_some() { "append,view" } else { "append" };
+                    let failure = Failure::from(error).for_topic(&self.args.log, Some(actions));
                     return Err(self.explain_scheduled(failure, scheduled, is_uncertain));
                 }
             };

@@ -69,8 +69,9 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
     let lookup = client.topics();
     let client = client.with_timeout(global.append_timeout()).with_acknowledgement(args.ack.into());
     let mut signal = std::pin::pin!(interrupt());
+    let advise = |failure: Failure| failure.for_topic(&args.topic, Some("append"));
     let mut topic = tokio::select! {
-        found = lookup.find_available(&args.topic) => found?,
+        found = lookup.find_available(&args.topic) => found.map_err(|it| advise(it.into()))?,
         interrupted = &mut signal => return Err(interrupted),
     };
     let progress = match source.typed {
@@ -132,7 +133,7 @@ pub async fn run(args: &ProduceArgs, global: &Global, output: Output) -> Result<
         progress.at(batch.input_end, batch.first_record + u64::from(batch.records));
     };
     progress.done();
-    ended.map_err(|failure| produced.explain(failure, args.resume_from.is_some()))?;
+    ended.map_err(|failure| produced.explain(advise(failure), args.resume_from.is_some()))?;
     produced.sequences.end(&client).await;
     client.close().await;
     options::explain_no_rows(&args.input, produced.records, output);
@@ -244,7 +245,7 @@ impl Produced {
         let failure = if is_partial { Failure::unknown(what) } else { Failure { what, ..failure } };
         failure.advise(format!(
             "{caution}to send only the rest, keep the input the same up to record {end}, and \
-             repeat the command with --resume-from {rest}"
+             repeat it as topic produce with --resume-from {rest}"
         ))
     }
 

@@ -6,10 +6,10 @@ use quorate_kit::{
     output::{Output, units},
     views::log::{LogView, records},
 };
-
 use quorate_proto::topics::partition_count;
 
 use super::tables;
+use crate::commands::topic::change;
 
 /// Deletes exactly the log that was described, and shown to the user: not one that was created under
 /// the same name since.
@@ -29,7 +29,8 @@ pub(super) async fn run(
     let is_topic =
         !client.names_single_logs() && partition_count(&log).is_some_and(|count| count > 1);
     if is_topic && log.copying.is_empty() {
-        return crate::commands::topic::change::delete(client, name, yes, output).await;
+        let deleted = change::delete(client, name, yes, output).await;
+        return deleted.map_err(|failure| failure.for_topic(name, Some(change::TO_DELETE)));
     }
     if !yes {
         confirm(&log)?;

@@ -3,6 +3,7 @@
 mod create;
 mod delete;
 mod give_up;
+mod partitions;
 mod render;
 mod retention;
 mod tables;

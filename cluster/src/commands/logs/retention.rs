@@ -8,9 +8,10 @@ use quorate_kit::{
     output::{Output, units},
     views::log::{LogView, records},
 };
-
 use quorate_proto::topics::partition_count;
+use serde_json::json;
 
+use super::partitions;
 use crate::args::SetRetentionArgs;
 
 /// For people: `at most 7d 00h, 50 GiB`.
@@ -80,21 +81,16 @@ pub(super) async fn run(
     let change = args.change();
     if change == RetentionChange::default() {
         let (log, _) = client.describe_log(name, &Consistency::linearizable()).await?;
-        return output.answer(&LogView::of(&log), || format!("{name}: {}\n", of_log(&log)));
+        return partitions::show(client, &log, json!(LogView::of(&log)), of_log, output).await;
     }
     let (Retained { log, first_kept_offset }, held_records) = if *dry_run {
         let preview = client.preview_retention_change(name, &change).await?;
         (preview.retained, preview.held_records)
     } else {
         let set = client.change_retention(name, &change, None).await?;
-        if let Some(partitions @ 2..) =
-            partition_count(&set.log).filter(|_| !client.names_single_logs())
-        {
-            let document =
-                serde_json::json!({ "log": LogView::of(&set.log), "partitions": partitions });
-            return output.answer(&document, || {
-                format!("{name}: {}, in each of its {partitions} partitions\n", of_log(&set.log))
-            });
+        if !client.names_single_logs() && partition_count(&set.log).is_some_and(|count| count > 1) {
+            let document = json!({ "log": LogView::of(&set.log) });
+            return partitions::show(client, &set.log, document, of_log, output).await;
         }
         let held_records = match set.log.retention {
             Some(_) => count_held(client, &set, output).await,
@@ -109,7 +105,7 @@ pub(super) async fn run(
         super::tables::note_retention(&log, output);
     }
     let go = first_kept_offset.saturating_sub(log.start_offset);
-    let document = serde_json::json!({
+    let document = json!({
         "log": LogView::of(&log),
         "first_kept_offset": first_kept_offset,
         "records_that_go": go,

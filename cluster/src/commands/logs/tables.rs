@@ -18,6 +18,7 @@ use quorate_kit::{
 };
 use quorate_proto::v1::CleanupPolicy;
 
+use super::partitions;
 use crate::args::{SetTableLimitsArgs, Switch, TableLimitsArgs};
 
 /// Whether the table has all the given limits.
@@ -68,9 +69,11 @@ fn with_default_ttl(log: &LogInfo, ttl: Option<Duration>) -> LogInfo {
 }
 
 /// A shorter default deletes existing rows, so it needs a confirmation, also in a script.
-fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Result<(), Failure> {
-    let rows = log.table.as_ref().map_or(0, |table| table.keys.saturating_sub(table.keys_with_ttl));
-    if yes || rows == 0 || default_ttl(log).is_some_and(|old| old <= ttl) {
+fn confirm_ttl(logs: &[LogInfo], ttl: Duration, yes: bool, output: Output) -> Result<(), Failure> {
+    let shortened = logs.iter().filter(|log| default_ttl(log).is_none_or(|old| old > ttl));
+    let tables = shortened.filter_map(|log| log.table);
+    let rows: u64 = tables.map(|table| table.keys.saturating_sub(table.keys_with_ttl)).sum();
+    if yes || rows == 0 {
         return Ok(());
     }
     output.note(&format!(
@@ -78,7 +81,7 @@ fn confirm_ttl(log: &LogInfo, ttl: Duration, yes: bool, output: Output) -> Resul
         units::duration(ttl),
         units::grouped(rows)
     ));
-    confirm::ask(&format!("Set the time to live of {}?", log.name), "nothing was changed")
+    confirm::ask(&format!("Set the time to live of {}?", logs[0].name), "nothing was changed")
 }
 
 fn is_expiry_off(log: &LogInfo) -> bool {
@@ -88,22 +91,25 @@ fn is_expiry_off(log: &LogInfo) -> bool {
 /// Says how many rows are deleted at once if expiry is turned on, and on a terminal asks first.
 async fn confirm_expiry(
     client: &Client,
-    log: &LogInfo,
+    logs: &[LogInfo],
     yes: bool,
     output: Output,
 ) -> Result<(), Failure> {
-    if let Some(target) = log.schedule_target() {
-        output.note(&format!("the records that are due are appended to {target} at once"));
-        return Ok(());
-    }
-    let rows = match overdue::rows(client, log, units::now_ms()).await {
-        Ok(rows) => rows,
-        // Changing a table's limits needs no permission to read it.
-        Err(error) if error.kind() == quorate_client::ErrorKind::NotAllowed => {
-            log.table.map_or(0, |table| table.keys)
+    let mut rows = 0;
+    for log in logs.iter().filter(|log| is_expiry_off(log)) {
+        if let Some(target) = log.schedule_target() {
+            output.note(&format!("the records that are due are appended to {target} at once"));
+            continue;
         }
-        Err(error) => return Err(error.into()),
-    };
+        rows += match overdue::rows(&client.single_logs(), log, units::now_ms()).await {
+            Ok(rows) => rows,
+            // Changing a table's limits needs no permission to read it.
+            Err(error) if error.kind() == quorate_client::ErrorKind::NotAllowed => {
+                log.table.map_or(0, |table| table.keys)
+            }
+            Err(error) => return Err(error.into()),
+        };
+    }
     if rows == 0 {
         return Ok(());
     }
@@ -112,7 +118,7 @@ async fn confirm_expiry(
         units::grouped(rows)
     ));
     if !yes && io::stdin().is_terminal() {
-        confirm::ask(&format!("Turn on expiry in {}?", log.name), "nothing was changed")?;
+        confirm::ask(&format!("Turn on expiry in {}?", logs[0].name), "nothing was changed")?;
     }
     Ok(())
 }
@@ -183,18 +189,26 @@ pub(super) async fn run(
         return Err(Failure::refused(format!("the log {name} is not a table"))
             .advise("quorate log retention sets the limits of its records"));
     }
-    if let Some(ttl) = given.default_ttl {
-        confirm_ttl(&log, ttl, *yes, output)?;
-    }
     let unset: Vec<LimitKind> = unset.iter().map(|limit| (*limit).into()).collect();
-    let new_ttl =
-        given.default_ttl.or(default_ttl(&log).filter(|_| !unset.contains(&LimitKind::DefaultTtl)));
+    let keeps_ttl = !unset.contains(&LimitKind::DefaultTtl);
+    if *revive && keeps_ttl && given.default_ttl.is_none() {
+        return Err(Failure::usage(
+            "--revive needs a longer --default-ttl, or --unset default-ttl",
+        ));
+    }
+    let logs: Vec<_> = partitions::of(client, &log).await?.into_iter().map(|(_, it)| it).collect();
+    if let Some(ttl) = given.default_ttl {
+        confirm_ttl(&logs, ttl, *yes, output)?;
+    }
+    let changed = |log: &LogInfo| {
+        with_default_ttl(log, given.default_ttl.or(default_ttl(log).filter(|_| keeps_ttl)))
+    };
     match expiry {
-        Some(Switch::On) if is_expiry_off(&log) => {
-            confirm_expiry(client, &with_default_ttl(&log, new_ttl), *yes, output).await?
+        Some(Switch::On) => {
+            confirm_expiry(client, &Vec::from_iter(logs.iter().map(changed)), *yes, output).await?
         }
         Some(Switch::Off) => log = client.set_expiry(name, false, Some(log.incarnation)).await?,
-        _ => {}
+        None => {}
     }
     if given.any() || !unset.is_empty() {
         let change = TableLimitsChange {
@@ -208,5 +222,6 @@ pub(super) async fn run(
     if matches!(expiry, Some(Switch::On)) {
         log = client.set_expiry(name, true, Some(log.incarnation)).await?;
     }
-    output.answer(&LogView::of(&log), || format!("{name}: {}\n", limits_text(&log)))
+    let document = serde_json::json!(LogView::of(&log));
+    partitions::show(client, &log, document, limits_text, output).await
 }

@@ -187,6 +187,9 @@ pub(super) async fn configure(
     output.answer_verbatim(&document, || render::settings(&topic, &surroundings).join("\n") + "\n")
 }
 
+/// The actions that [`delete`] needs.
+pub const TO_DELETE: &str = "configure,delete";
+
 pub async fn delete(client: &Client, name: &str, yes: bool, output: Output) -> Result<(), Failure> {
     let found = match described(client, name).await {
         Err(TopicError::Lost { .. }) => None,

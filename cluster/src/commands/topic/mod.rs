@@ -20,16 +20,17 @@ use crate::args::TopicCommand;
 /// The cluster refuses it, or the answer lacks partitions.
 pub async fn run(command: &TopicCommand, global: &Global, output: Output) -> Result<(), Failure> {
     let done = dispatch(command, global, output).await;
+    let actions = matches!(command, TopicCommand::Delete { .. }).then_some(change::TO_DELETE);
     done.map_err(|failure| match topic_of(command) {
-        Some(topic) => failure.for_topic(topic),
+        Some(topic) => failure.for_topic(topic, actions),
         None => failure,
     })
 }
 
+/// `None` if the command has no topic, or gives its own advice.
 fn topic_of(command: &TopicCommand) -> Option<&str> {
     match command {
-        TopicCommand::List { .. } => None,
-        TopicCommand::Produce(args) => Some(&args.topic),
+        TopicCommand::List { .. } | TopicCommand::Produce(_) => None,
         TopicCommand::Consume(args) => Some(&args.log),
         TopicCommand::Read(args) => Some(&args.records.topic),
         TopicCommand::Tail(args) => Some(&args.records.topic),

@@ -36,29 +36,38 @@ fn run_as(cluster: &Cluster, principal: &str, line: &str) -> Output {
     command.stdin(fs::File::open(cluster.path("input")).unwrap()).output().unwrap()
 }
 
-/// Runs a command that is refused, has an administrator follow its hint, and runs it again. Returns the hint.
+/// Runs a command that is refused, has an administrator follow its hint, and runs it again.
 #[track_caller]
-fn succeeds_after_one_hint(cluster: &Cluster, principal: &str, line: &str) -> String {
+fn succeeds_after_one_hint(cluster: &Cluster, principal: &str, line: &str) {
     let refusal = text(&run_as(cluster, principal, line).stderr);
-    let hint = command_in(&refusal, "quorate --profile", "\n");
+    let hint = command_in(&refusal, "quorate --profile", "\n").split("; ").next().unwrap();
     cluster.paste_ok(&hint.replace("ADMIN_PROFILE", &cluster.path("admin.toml").to_string_lossy()));
     let repeated = run_as(cluster, principal, line);
     assert!(repeated.status.success(), "{line}, after {hint}: {repeated:?}");
-    hint.to_owned()
 }
 
 #[test]
 fn one_hint_grants_all_that_scheduled_records_need() {
     let cluster = with_tenant("6e1f4b27-93ac-4d05-b8e2-0c7a5d39f164");
-    cluster.ok(&words("log create ten.jobs"));
     cluster.ok(&words("topic create ten.events --partitions 3"));
-    let hint = succeeds_after_one_hint(&cluster, "ten", "append ten.jobs --after 1d --id a");
-    assert!(!hint.contains('*'), "a single log needs no prefix: {hint}");
-    succeeds_after_one_hint(&cluster, "ten", "append ten.events --after 1d --id a");
+    let later = "append ten.events --after 1d --id a";
+    assert!(run_as(&cluster, "ten", later).status.success());
+    add(&cluster, "writer", "read:other");
+    succeeds_after_one_hint(&cluster, "writer", later);
 
     add(&cluster, "stranger", "read:other");
     succeeds_after_one_hint(&cluster, "stranger", "scan ten.events --scheduled");
     succeeds_after_one_hint(&cluster, "stranger", "delete-key ten.events a --scheduled");
+}
+
+#[test]
+fn one_hint_grants_what_a_command_needs_in_all_partitions() {
+    let cluster = with_tenant("1b7c2e90-5d34-4a68-8f17-92e6c0d4a3b5");
+    cluster.ok(&words("topic create t --partitions 3"));
+    fs::write(cluster.path("input"), "ada:1\nbob:2\nabc:3\n").unwrap();
+    add(&cluster, "narrow", "append,delete:t");
+    succeeds_after_one_hint(&cluster, "narrow", "append t --key-separator :");
+    succeeds_after_one_hint(&cluster, "narrow", "log delete t --yes");
 }
 
 #[test]

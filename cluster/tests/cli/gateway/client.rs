@@ -151,7 +151,7 @@ impl Gateway {
     /// The values of all records, which must be text.
     #[track_caller]
     pub fn values(&self, log: &str) -> Vec<String> {
-        let records = self.get(&format!("/v1/logs/{log}/records")).with(200);
+        let records = self.get(&format!("/v1/logs/{log}/records?partition=0")).with(200);
         let records = records.as_array().expect("an array").iter();
         records.map(|record| record["value"].as_str().expect("text").to_owned()).collect()
     }

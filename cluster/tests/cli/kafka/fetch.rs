@@ -50,7 +50,8 @@ struct Sdk {
 impl Sdk {
     fn of(cluster: &Cluster) -> Self {
         let client = Client::builder().endpoints(cluster.endpoints().split(','));
-        let client = client.request_timeout(crate::cluster::TIMEOUT).build().unwrap();
+        let client =
+            client.request_timeout(crate::cluster::TIMEOUT).single_logs(true).build().unwrap();
         Self { client, runtime: Runtime::new().unwrap() }
     }
 

@@ -89,7 +89,7 @@ fn a_group_lives_and_is_deleted_in_every_version() {
         assert_eq!(tool.describe(6).err(), Some(GroupIdNotFound));
     };
     std::thread::scope(|scope| (0..=9).for_each(|version| _ = scope.spawn(move || life(version))));
-    assert!(!cluster.ok(&["cursor", "list", TOPIC]).contains("kafka:"));
+    assert!(!cluster.ok(&["cursor", "list", TOPIC, "--partition", "0"]).contains("kafka:"));
 
     let names = ["one", "two"];
     let mut tools = names.map(|name| Member::new(gateway.connect(), name));
@@ -162,7 +162,7 @@ fn offsets_are_cursors_and_a_fenced_coordinator_recovers_its_groups() {
     member.commit(8, &all).unwrap();
     let fetched = member.fetch(7, None).unwrap();
     assert!(fetched.iter().map(|(index, offset, _)| (*index, *offset, "")).eq(all));
-    assert!(cluster.ok(&["cursor", "list", TOPIC]).contains("kafka:123456789"));
+    assert!(cluster.ok(&["cursor", "list", TOPIC, "--partition", "0"]).contains("kafka:123456789"));
 
     // As another gateway would that briefly believes it owns the log.
     let fenced = cluster.json(&["fence", LOG])["writer_epoch"].as_u64().unwrap();

@@ -95,7 +95,7 @@ fn one_gateway_exports_the_lag_of_groups_with_and_without_members() {
     for log in ["orders", "orders/1", "orders/2"] {
         append(&cluster, log, 10);
     }
-    cluster.ok(&["cursor", "move", "orders", "workers", "--to", "1"]);
+    cluster.ok(&["cursor", "move", "orders", "workers", "--to", "1", "--partition", "0"]);
     let mut classic = Member::new(plain.connect(), "classic");
     classic.join(7, SUBSCRIPTION).unwrap();
     classic.sync(5, b"all").unwrap();

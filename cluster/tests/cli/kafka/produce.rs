@@ -96,7 +96,7 @@ impl Connection {
 }
 
 fn values(cluster: &Cluster, log: &str) -> Vec<String> {
-    cluster.ok(&["read", log]).lines().map(str::to_owned).collect()
+    cluster.ok(&["read", log, "--partition", "0"]).lines().map(str::to_owned).collect()
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn the_page_adds_up_the_lag_of_a_topic_and_notices_that_the_only_gateway_is_down
     for log in ["orders", "orders/1", "orders/4"] {
         assert!(cluster.quorate_with(&["append", log], b"a\nb\nc\n").status.success());
     }
-    cluster.ok(&["cursor", "move", "orders", "billing", "--to", "2"]);
+    cluster.ok(&["cursor", "move", "orders", "billing", "--to", "2", "--partition", "0"]);
     cluster.ok(&["cursor", "move", "orders/4", "billing", "--to", "end"]);
     cluster.wait("the page shows the topic", |cluster| {
         let topic = &page(cluster, 1)["topics"]["top"][0];

@@ -252,7 +252,17 @@ fn retention_is_that_of_the_logs(Site { a, b, logs, cluster, .. }: &mut Site) {
     assert_eq!(b.settings("r"), "retention.bytes=0 retention.ms=-1");
     assert_eq!(logs.retention("r"), [(None, Some(1)); 2]);
 
-    cluster.ok(&["log", "retention", "r", "--max-age", "1h", "--unset", "max-bytes"]);
+    cluster.ok(&[
+        "log",
+        "retention",
+        "r",
+        "--max-age",
+        "1h",
+        "--unset",
+        "max-bytes",
+        "--partition",
+        "0",
+    ]);
     assert_eq!(b.settings("r"), "retention.ms=3600000");
     assert_eq!(a.alter("r", &[("max.message.bytes", SET, "99")]), Ok(()));
     assert_eq!(a.produce("r", 1), Err(MessageTooLarge));

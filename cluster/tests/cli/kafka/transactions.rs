@@ -44,7 +44,7 @@ fn start(cluster: &Cluster) -> Gateway {
 
 /// The values of a log, separated by spaces.
 fn values(cluster: &Cluster, log: &str) -> String {
-    cluster.ok(&["read", log]).lines().collect::<Vec<_>>().join(" ")
+    cluster.ok(&["read", log, "--partition", "0"]).lines().collect::<Vec<_>>().join(" ")
 }
 
 fn has_printed(gateway: &Gateway, words: &str) -> bool {
@@ -58,7 +58,9 @@ fn staging_logs(cluster: &Cluster) -> Vec<String> {
 
 fn await_cleanup(cluster: &Cluster, logs: &[&str]) {
     cluster.wait("the deletion of the cursors", |cluster| {
-        logs.iter().all(|log| !cluster.ok(&["cursor", "list", log]).contains("_progress.txn."))
+        logs.iter().all(|log| {
+            !cluster.ok(&["cursor", "list", log, "--partition", "0"]).contains("_progress.txn.")
+        })
     });
 }
 

@@ -89,6 +89,41 @@ fn a_command_covers_all_partitions_or_is_refused() {
     assert_eq!(cluster.json(&words("log list t"))["logs"], json!([]));
 }
 
+#[test]
+fn a_partition_that_is_added_has_what_the_topic_was_given() {
+    let cluster = Cluster::another(4);
+    let ok = |line: &str| cluster.ok(&words(line));
+    ok("topic create t --partitions 2 --table");
+    ok("log table-limits t --default-ttl 1h --expiry off");
+    ok("log read-level t eventual");
+    ok("log archive-reads t on");
+    ok("topic grow t --partitions 4");
+    all_have(&cluster, "/table/expiry_off", true);
+    all_have(&cluster, "/read_level", "eventual");
+    all_have(&cluster, "/archive_reads", true);
+
+    ok("log read-level t none --partition 0");
+    ok("log archive-reads t off --partition 0");
+    let other = cluster.json(&words("log describe t/1"));
+    assert_eq!(other["read_level"], "eventual");
+    assert_eq!(other["archive_reads"], true);
+}
+
+#[test]
+fn questions_and_answers_are_about_all_partitions() {
+    let cluster = Cluster::of(1);
+    let ok = |line: &str| cluster.ok(&words(line));
+    ok("topic create t --partitions 3 --table");
+    ok("put t/2 key value");
+    assert!(cluster.fails(&words("log table-limits t --default-ttl 1s"), 1).contains("--yes"));
+    ok("log retention t/1 --max-records 5");
+    assert!(
+        ok("log retention t")
+            .lines()
+            .any(|line| line.starts_with("t, partition 1: ") && line.ends_with("5 records"))
+    );
+}
+
 /// Remembers which operations below `/v1/logs/{name}` were called.
 struct Http {
     gateway: Gateway,
@@ -144,7 +179,7 @@ fn an_http_operation_covers_all_partitions_or_is_refused() {
         assert!(problem.contains("4 partitions"), "{request}: {problem}");
     }
     all_have(&cluster, "/next_offset", 1);
-    assert_eq!(http.call("GET /records?partition=2", none, 200)["records"][0]["key"], "bob");
+    assert_eq!(http.call("GET /records?partition=2", none, 200)[0]["key"], "bob");
     assert_eq!(http.call("GET", none, 200)["attributes"]["kafka.partitions"], "4");
 
     http.call("PUT /row?key=abc", &json!(4), 200);

@@ -26,7 +26,7 @@ fn restore(site: &Site, options: &str) -> String {
 
 fn delete(site: &Site, logs: &str) {
     for log in words(logs) {
-        block_on(async { site.client().delete_log(log, None).await }).unwrap();
+        block_on(async { site.client().single_logs().delete_log(log, None).await }).unwrap();
     }
 }
 

@@ -71,12 +71,14 @@ pub(super) async fn set_reads(
     let (enabled, incarnation) = (request.enabled, request.incarnation.map(Incarnation));
     let command = SetArchiveReads { name, enabled, incarnation };
     let errand = Errand::new(context, &caller, deadline);
-    let whole = Whole::begin(errand, Some(&request.name), &request).await?;
+    let topic = (!request.single_log).then_some(request.name.as_str());
+    let whole = Whole::begin(errand, topic, &request).await?;
     let (_, log) = context.execute(group, caller.asks(command), deadline).await?;
     let for_log = move |log: LogInfo| SetArchiveReadsRequest {
         name: log.name,
         incarnation: Some(log.incarnation),
         enabled,
+        single_log: true,
     };
     whole.spread(Vec::new(), for_log).await?;
     Ok(SetArchiveReadsResponse { log: Some(logs::info(group, &log)) })

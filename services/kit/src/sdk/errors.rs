@@ -1,7 +1,7 @@
 //! The SDK's errors as messages for people, with advice on what to do.
 
 use quorate_client::{ConnectionFailure, Effect, Error, ErrorKind, ErrorReason, topic::TopicError};
-use quorate_proto::topics::split_name;
+use quorate_proto::topics::{is_topic_name, split_name};
 
 use super::{plain, short};
 use crate::{
@@ -90,9 +90,10 @@ pub fn advice_to_allow(principal: &str, rule: &str) -> String {
 }
 
 impl Failure {
-    /// If a rule for one of the topic's partitions is missing, advises the rule for all of them.
+    /// If a rule for one of the topic's partitions is missing, advises the rule for all of them. `actions` are
+    /// all that the command needs, where its first refused step doesn't show that.
     #[must_use]
-    pub fn for_topic(self, topic: &str) -> Self {
+    pub fn for_topic(self, topic: &str, actions: Option<&str>) -> Self {
         let Some(ErrorReason::MissingRule { principal, rule }) = self.detail.reason() else {
             return self;
         };
@@ -100,7 +101,9 @@ impl Failure {
         if log != topic && split_name(log).is_none_or(|(owner, _)| owner != topic) {
             return self;
         }
-        let advice = advice_to_allow(principal, &format!("{action}:{topic}/#"));
+        let all = if is_topic_name(topic) { "/#" } else { "" };
+        let rule = format!("{}:{topic}{all}", actions.unwrap_or(action));
+        let advice = advice_to_allow(principal, &rule);
         self.advise(advice)
     }
 }

@@ -40,7 +40,7 @@ fn create(log: u64) -> Command {
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: crate::command::Inherited::NOTHING,
     })
 }
 

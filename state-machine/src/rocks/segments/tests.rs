@@ -175,7 +175,7 @@ fn create(log: &str) -> Command {
         retention: None,
         table: None,
         attributes: None,
-        writer_epoch: None,
+        inherited: crate::command::Inherited::NOTHING,
     }
     .into()
 }

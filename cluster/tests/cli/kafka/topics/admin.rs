@@ -202,7 +202,10 @@ pub struct Logs {
 impl Logs {
     pub fn of(cluster: &Cluster) -> Self {
         let builder = Client::builder().endpoints([cluster.address(1)]).request_timeout(TIMEOUT);
-        Self { runtime: Runtime::new().unwrap(), client: builder.build().unwrap() }
+        Self {
+            runtime: Runtime::new().unwrap(),
+            client: builder.single_logs(true).build().unwrap(),
+        }
     }
 
     /// The log `name` and those below it, at most 1,000.

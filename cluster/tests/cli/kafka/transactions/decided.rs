@@ -34,10 +34,20 @@ fn no_revocation_limit_setting_or_cursor_stops_a_decided_commit() {
     cluster.ok(&["access", "revoke", "app"]);
     cluster.ok(&["access", "add", "owner", "--stored-bytes", "1B"]);
     cluster.ok(&["log", "retention", "out/1", "--max-records", "1", "--refuse-when-full"]);
-    cluster.ok(&["cursor", "move", TOPIC, "kafka:readers", "--to", "oldest", "--shared"]);
+    cluster.ok(&[
+        "cursor",
+        "move",
+        TOPIC,
+        "kafka:readers",
+        "--to",
+        "oldest",
+        "--shared",
+        "--partition",
+        "0",
+    ]);
     unblock(cluster);
     cluster.wait("the offset", |cluster| {
-        let listed = cluster.ok(&["cursor", "list", TOPIC]);
+        let listed = cluster.ok(&["cursor", "list", TOPIC, "--partition", "0"]);
         listed.contains("kafka:readers") && !listed.contains("shared")
     });
     assert_eq!(BOTH.map(|log| values(cluster, log)), ["a b", "a b"]);
@@ -75,7 +85,17 @@ fn an_offset_that_a_plain_commit_could_not_store_is_refused_at_once() {
     let cluster = Cluster::of(1);
     let gateway = start(&cluster);
     let mut producer = Producer::start(gateway.connect(), "copier");
-    cluster.ok(&["cursor", "move", TOPIC, "kafka:workers", "--to", "oldest", "--shared"]);
+    cluster.ok(&[
+        "cursor",
+        "move",
+        TOPIC,
+        "kafka:workers",
+        "--to",
+        "oldest",
+        "--shared",
+        "--partition",
+        "0",
+    ]);
     let workers = Member::new(gateway.connect(), "workers");
     assert_eq!(producer.send_offset(&workers, 0, 1), Err(PolicyViolation));
 

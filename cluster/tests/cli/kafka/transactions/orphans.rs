@@ -21,7 +21,7 @@ fn add_cursor(cluster: &Cluster, log: &str, cursor: &str) {
 }
 
 fn cursors(cluster: &Cluster, log: &str) -> Vec<String> {
-    let all = cluster.json(&["cursor", "list", log]);
+    let all = cluster.json(&["cursor", "list", log, "--partition", "0"]);
     let names = all["cursors"].as_array().unwrap().iter().map(|cursor| &cursor["name"]);
     names.map(|name| name.as_str().unwrap().to_owned()).collect()
 }
