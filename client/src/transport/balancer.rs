@@ -2,10 +2,11 @@
 //!
 //! A client normally asks for redirects, and calls leaders at the addresses that they advertise. If such an address
 //! fails before any has answered, the client keeps to a configured address, and lets the node there forward its writes.
-//! A leader may merely have been down. So the client probes the leaders that forwarded answers name, and returns to
-//! redirects when one of them answers.
+//! A leader may merely have been down. So the client probes the addresses that it avoids and the leaders that forwarded
+//! answers name, and returns to redirects when one of them answers.
 
 use std::{
+    collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -19,14 +20,14 @@ use tonic::codegen::http::HeaderMap;
 use super::{Endpoint, guard::Guard};
 use crate::runtime::{self, Instant};
 
-/// The shortest time between two probes.
+/// The shortest time between two probes of one address.
 const PROBE_PAUSE: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 struct State {
     /// The configured address that has answered last.
     entrance: Option<Endpoint>,
-    probed: Option<Instant>,
+    probed: BTreeMap<Endpoint, Instant>,
 }
 
 /// One per transport.
@@ -60,9 +61,13 @@ impl Balancer {
     }
 
     /// See [`Transport::entrance`](super::Transport::entrance).
-    pub(super) fn entrance(&self, to: &Endpoint) -> Option<Endpoint> {
-        let is_unreachable = self.needs_forwarding() && !self.guard.is_configured(to);
-        is_unreachable.then(|| self.state().entrance.clone()).flatten()
+    pub(super) fn entrance(self: &Arc<Self>, to: &Endpoint) -> Option<Endpoint> {
+        if !self.needs_forwarding() || self.guard.is_configured(to) {
+            return None;
+        }
+        // Nodes don't forward the calls of archivers and mirrors, so no answer would name this address.
+        self.probe(to.clone());
+        self.state().entrance.clone()
     }
 
     /// Watches one call. A call that is dropped before its answer counts as one that has not reached its node.
@@ -71,17 +76,18 @@ impl Balancer {
         is_open.then(|| Watch { balancer: self.clone(), to: to.clone(), has_ended: false })
     }
 
-    fn probe(self: &Arc<Self>, leader: Endpoint) {
+    fn probe(self: &Arc<Self>, node: Endpoint) {
         {
             let mut state = self.state();
-            if state.probed.is_some_and(|at| at.elapsed() < PROBE_PAUSE) {
+            state.probed.retain(|_, at| at.elapsed() < PROBE_PAUSE);
+            if state.probed.contains_key(&node) {
                 return;
             }
-            state.probed = Some(runtime::now());
+            state.probed.insert(node.clone(), runtime::now());
         }
         let this = self.clone();
         runtime::spawn(async move {
-            if this.guard.is_member(&leader).await {
+            if this.guard.is_member(&node).await {
                 this.reaches_nodes.store(true, Relaxed);
             }
         });

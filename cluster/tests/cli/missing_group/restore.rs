@@ -379,7 +379,7 @@ mod long_running {
 
         for log in &logs {
             append(&cluster, log, "third");
-            assert_eq!(cluster.ok(&["read", log]), "first\nsecond\nthird\n");
+            assert_eq!(cluster.ok(&["read", log, "--partition", "0"]), "first\nsecond\nthird\n");
         }
         cluster.wait("the gateway", |_| kafka::ends(&mut gateway.connect(), &[TOPIC]) == [Ok(3)]);
         let mut member = Member::new(gateway.connect(), "billing");

@@ -192,10 +192,6 @@ fn an_http_operation_covers_all_partitions_or_is_refused() {
     http.call("DELETE /rows?prefix=ad", none, 200);
     assert_eq!(cluster.ok(&words("scan t --keys-only")), "bob\ncy\n");
 
-    http.call("POST /scheduled?after=1h&id=a", &json!({"key": "abc", "value": "5"}), 200);
-    assert_eq!(http.call("GET /scheduled", none, 200)["scheduled"][0]["partition"], 3);
-    http.call("DELETE /scheduled?id=a", none, 200);
-
     http.call("PUT", &json!({"retention": {"max_records": 7}}), 200);
     all_have(&cluster, "/retention/max_records", 7);
     http.call("PATCH", &json!({"read_level": "eventual", "table": {"max_bytes": 1 << 20}}), 200);
@@ -209,6 +205,11 @@ fn an_http_operation_covers_all_partitions_or_is_refused() {
     all_have(&cluster, "/writer_epoch", 1);
     http.call("DELETE", none, 204);
     assert_eq!(cluster.json(&words("log list t"))["logs"], json!([]));
+
+    cluster.ok(&words("topic create t --partitions 4"));
+    http.call("POST /scheduled?after=1h&id=a", &json!({"key": "abc", "value": "5"}), 200);
+    assert_eq!(http.call("GET /scheduled", none, 200)["scheduled"][0]["partition"], 3);
+    http.call("DELETE /scheduled?id=a", none, 200);
 
     assert_eq!(http.called, http.described());
 }
