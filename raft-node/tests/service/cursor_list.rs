@@ -36,7 +36,7 @@ async fn listed(client: &Client, query: &CursorQuery) -> Vec<String> {
 }
 
 async fn add_cursor(client: &Client, log: &str, cursor: &str) {
-    client.set_cursor(log, cursor, CursorMode::Ordered, None, None).await.unwrap();
+    client.single_logs().set_cursor(log, cursor, CursorMode::Ordered, None, None).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
