@@ -4,7 +4,7 @@ mod sdk;
 
 use std::{collections::BTreeMap, fs};
 
-use quorate_client::topic::{log_name, partition_for};
+use quorate_client::topic::partition_for;
 use serde_json::Value;
 
 use crate::cluster::{Cluster, Guard};
@@ -35,8 +35,10 @@ fn produce(cluster: &Cluster, rounds: u32, options: &str) {
 }
 
 fn cursors(cluster: &Cluster, partitions: u32) -> Vec<Value> {
-    let of =
-        |index| cluster.json(&["cursor", "list", &log_name("orders", index)])["cursors"][0].clone();
+    let of = |index: u32| {
+        cluster.json(&["cursor", "list", "orders", "--partition", &index.to_string()])["cursors"][0]
+            .clone()
+    };
     (0..partitions).map(of).collect()
 }
 

@@ -74,7 +74,7 @@ fn requests_for_a_missing_group_are_refused_and_the_others_are_served() {
 
     cluster.start_node(4);
     cluster.wait("the retry", |_| connection.append(TOPIC, (7, 0, 1), &["during"]) == Ok(1));
-    assert_eq!(cluster.ok(&["read", TOPIC]), "before\nduring\n");
+    assert_eq!(cluster.ok(&["read", TOPIC, "--partition", "0"]), "before\nduring\n");
 }
 
 #[test]

@@ -18,7 +18,7 @@ fn the_other_partitions_are_still_written_and_processed() {
     let key =
         keys.find(|key| group_of(&cluster, &log_of(key)) == 1).expect("the topic spans groups");
     // Node 3 is the replica that remains.
-    let at_three = ["read", "yonder", "--node", &cluster.address(3)];
+    let at_three = ["read", "yonder", "--partition", "0", "--node", &cluster.address(3)];
     cluster.wait("node 3 has the topic", |c| c.quorate(&at_three).status.success());
     lose_group(&mut cluster);
     let input = format!("{key}:during");
