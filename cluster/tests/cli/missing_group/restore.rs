@@ -389,7 +389,7 @@ mod long_running {
         let target = Cluster::another(1);
         target.ok(&["restore", "--archive", &folder, "--logs", TOPIC, "--yes"]);
         for log in &logs {
-            assert_eq!(target.ok(&["read", log]), "first\nsecond\nthird\n");
+            assert_eq!(target.ok(&["read", log, "--partition", "0"]), "first\nsecond\nthird\n");
         }
     }
 }
