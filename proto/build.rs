@@ -5,12 +5,13 @@ mod rpcs;
 #[path = "build_shapes.rs"]
 mod shapes;
 
-use std::{env, error::Error, fs, path::PathBuf};
+use std::{collections::BTreeSet, env, error::Error, fs, path::PathBuf};
 
 use prost::Message;
 
-const FILES: [&str; 4] = [
+const FILES: [&str; 5] = [
     "quorate/v1/log.proto",
+    "quorate/v1/topic.proto",
     "quorate/admin/v1/admin.proto",
     "quorate/copy/v1/copy.proto",
     "quorate/raft/v1/peer.proto",
@@ -36,8 +37,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .boxed(".quorate.v1.ReadAnswer.result.call")
         .codec_path("crate::codec::Presized")
         .compile_fds(descriptors)?;
-    for file in FILES {
-        let (package, _) = file.rsplit_once('/').expect("each file is in its package's folder");
+    let packages = FILES.map(|file| file.rsplit_once('/').expect("it is in a folder").0);
+    for package in BTreeSet::from(packages) {
         let generated = out.join(format!("{}.rs", package.replace('/', ".")));
         fs::write(&generated, choose_codecs(&fs::read_to_string(&generated)?))?;
     }

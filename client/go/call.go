@@ -32,6 +32,8 @@ type call struct {
 	requested *Consistency
 	// The call has a producer sequence.
 	producer bool
+	// Its work grows with a topic, so one attempt may take all the time.
+	long bool
 	// When the node answers. Waiting for more than a quorum may take longer than an election, so no attempt is cut
 	// short.
 	ack Ack
@@ -57,13 +59,20 @@ func listCall(site int, prefix string, requested Consistency) call {
 func unary[T any](
 	c *Client, write bool, invoke func(context.Context, pb.LogServiceClient) (T, error),
 ) func(context.Context, endpoint) (T, *Error) {
+	return unaryAt(c, write, func(ctx context.Context, node *connection) (T, error) { return invoke(ctx, node.stub) })
+}
+
+// The same for any service.
+func unaryAt[T any](
+	c *Client, write bool, invoke func(context.Context, *connection) (T, error),
+) func(context.Context, endpoint) (T, *Error) {
 	return func(ctx context.Context, to endpoint) (T, *Error) {
 		node, shown, err := c.siteOf(to).connections.reach(ctx, to, write)
 		if err != nil {
 			var none T
 			return none, err
 		}
-		answer, failure := invoke(shown.onto(ctx), node.stub)
+		answer, failure := invoke(shown.onto(ctx), node)
 		if failure != nil {
 			return answer, shown.checkRefusal(fromStatus(failure, write, to))
 		}
@@ -208,6 +217,9 @@ func (c *Client) attemptLimit(call call, to endpoint, number int) time.Duration 
 		c.routeOf(c.siteOf(to).routing, call.log, *call.requested) != RouteLeader
 	if elsewhere {
 		return min(attemptTimeout, fairWait<<min(number, 8))
+	}
+	if call.long {
+		return c.timeout
 	}
 	return attemptTimeout
 }

@@ -121,7 +121,7 @@ func (c *Client) claim(
 	c.siteOf(at).routing.confirm(log, at, answer.Stamp)
 	if !terms.ofTopic {
 		c.warnOfPartitions(log, answer.Partitions)
-		c.warnOfCompacted(log, answer.SkipsCompacted, "Client.ConsumeTopic")
+		c.warnOfCompacted(log, answer.SkipsCompacted)
 	}
 	claimed := Claimed{
 		Claim:       answer.GetClaim(),

@@ -11,15 +11,16 @@ GOBIN=$made/bin go install google.golang.org/grpc/cmd/protoc-gen-go-grpc@v1.6.2
 
 # generate FILE PACKAGE: PACKAGE is where the generated code finds the types of log.proto.
 generate() {
-  local options=module=quorate,Mquorate/v1/log.proto=$2,Mquorate/admin/v1/admin.proto=quorate/quorateadminv1
+  local options=module=quorate,Mquorate/v1/log.proto=$2,Mquorate/v1/topic.proto=$2,Mquorate/admin/v1/admin.proto=quorate/quorateadminv1
   PATH=$made/bin:$PATH protoc --proto_path=../../proto/proto --go_out="$options:." --go-grpc_out="$options:." "$1"
 }
 generate quorate/v1/log.proto quorate/internal/quoratev1
+generate quorate/v1/topic.proto quorate/internal/quoratev1
 generate quorate/admin/v1/admin.proto quorate/quoratev1
 
 # Registering a name twice in protobuf's global registry panics, so these stubs use registries of their own. That leaves
 # the global one to any stubs that a program generates from the same files.
-for file in internal/quoratev1/log.pb.go quorateadminv1/admin.pb.go; do
+for file in internal/quoratev1/{log,topic}.pb.go quorateadminv1/admin.pb.go; do
   awk '{ print }
     /^import \($/ { print "protoregistry \"google.golang.org/protobuf/reflect/protoregistry\"" }
     /protoimpl.TypeBuilder\{$/ { print "TypeRegistry: new(protoregistry.Types)," }

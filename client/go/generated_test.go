@@ -21,14 +21,15 @@ func TestGeneratedCodeIsThatOfTheProtocol(t *testing.T) {
 		t.Skip(err)
 	}
 	described, err := exec.Command(protoc, "--proto_path=../../proto/proto", "--descriptor_set_out=/dev/stdout",
-		"quorate/v1/log.proto", "quorate/admin/v1/admin.proto").Output()
+		"quorate/v1/log.proto", "quorate/v1/topic.proto", "quorate/admin/v1/admin.proto").Output()
 	check(t, err)
 	var set descriptorpb.FileDescriptorSet
 	check(t, proto.Unmarshal(described, &set))
 	files, err := protodesc.NewFiles(&set)
 	check(t, err)
 	for _, generated := range []protoreflect.FileDescriptor{
-		quoratev1.File_quorate_v1_log_proto, quorateadminv1.File_quorate_admin_v1_admin_proto,
+		quoratev1.File_quorate_v1_log_proto, quoratev1.File_quorate_v1_topic_proto,
+		quorateadminv1.File_quorate_admin_v1_admin_proto,
 	} {
 		current, err := files.FindFileByPath(generated.Path())
 		check(t, err)

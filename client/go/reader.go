@@ -28,8 +28,11 @@ type ReadOptions struct {
 	Consistency Consistency
 	// Incarnation is the only one of the log that is read. 0: any.
 	Incarnation uint64
-	// Compacted includes the records that a table has kept of its trimmed ones, so offsets may have gaps.
+	// Compacted includes the records that a table has kept of its trimmed ones, so offsets may have gaps. A
+	// compacted topic is always read so.
 	Compacted bool
+	// Rules out that default.
+	uncompacted bool
 
 	session *Session
 }
@@ -84,6 +87,13 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 			r.feed = feed
 			return first, first.Header, nil
 		})
+	if !options.Compacted && !options.uncompacted && (err.isAboutCompacted() || first.GetHeader().GetSkipsCompacted()) {
+		if err == nil {
+			r.feed.close()
+		}
+		options.Compacted = true
+		return c.Read(ctx, log, options)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -93,13 +103,17 @@ func (c *Client) Read(ctx context.Context, log string, options ReadOptions) (*Re
 	}
 	r.header = first.Header
 	r.progress.begin(cmp.Or(options.From, FromOldest()), options.Compacted, first.Header)
-	c.warnOfCompacted(log, r.header.SkipsCompacted, "Client.ReadTopic or ReadOptions.Compacted")
 	r.progress.push(first)
 	r.end = r.header.NextOffset
 	if options.To > 0 {
 		r.end = min(r.end, options.To)
 	}
 	return r, nil
+}
+
+// Whether a read was refused because it began among a topic's compacted records.
+func (e *Error) isAboutCompacted() bool {
+	return e != nil && e.Kind == ErrTrimmed && e.header.GetCompacts()
 }
 
 // Header returns which state of the log the answer shows, how old it may be, and which node sent it.

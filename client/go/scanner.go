@@ -28,6 +28,8 @@ type ScanOptions struct {
 	Reverse bool
 	// KeysOnly leaves out values and headers.
 	KeysOnly bool
+	// Deletions instead of rows.
+	deletions bool
 }
 
 // Scanner is a scan in progress. All rows are from one state, which only one node holds, for at most five minutes. So
@@ -73,6 +75,7 @@ func (t *Table) scan(ctx context.Context, options ScanOptions) (*Scanner, *Error
 				MaxRows:     options.MaxRows,
 				Reverse:     options.Reverse,
 				KeysOnly:    options.KeysOnly,
+				Deletions:   options.deletions,
 				Consistency: required.toWire(),
 				Incarnation: optional(t.incarnation),
 			})

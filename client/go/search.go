@@ -20,6 +20,8 @@ type search struct {
 	failures []*Error
 	// The rows of each key, the newest first.
 	rows map[string][]heldRow
+	// The deletion of each key whose newest record it is. The key's rows don't count then.
+	deleted map[string]heldRow
 }
 
 type heldRow struct {
@@ -27,9 +29,15 @@ type heldRow struct {
 	partition int
 }
 
-// Orders the rows of one key. Within one millisecond, the lowest partition wins.
+// Orders the records of one key. Within one millisecond, a row wins over a deletion, and then the lowest partition.
 func newestFirst(a, b heldRow) int {
-	return cmp.Or(cmp.Compare(b.TimestampMs, a.TimestampMs), cmp.Compare(a.partition, b.partition))
+	rank := func(row heldRow) int {
+		if row.GetRecord().GetDeleted() {
+			return MaxPartitions + row.partition
+		}
+		return row.partition
+	}
+	return cmp.Or(cmp.Compare(b.TimestampMs, a.TimestampMs), cmp.Compare(rank(a), rank(b)))
 }
 
 // Describes the table as a topic. A bookmark may be from another partition, so it is left out.
@@ -55,6 +63,7 @@ func (t *Table) search(ctx context.Context, found topic, keys []string, consiste
 		answers:  make([]*pb.GetKeysResponse, found.partitions),
 		failures: make([]*Error, found.partitions),
 		rows:     map[string][]heldRow{},
+		deleted:  map[string]heldRow{},
 	}
 	err := forPartitions(0, found.partitions, func(index int) *Error {
 		s.answers[index], s.failures[index] = t.searchPartition(quick, found, index, keys, consistency)
@@ -71,6 +80,19 @@ func (t *Table) search(ctx context.Context, found topic, keys []string, consiste
 	}
 	for _, rows := range s.rows {
 		slices.SortFunc(rows, newestFirst)
+	}
+	for index, answer := range s.answers {
+		for _, deletion := range answer.GetDeletions() {
+			key := keys[deletion.KeyIndex]
+			own := heldRow{&pb.Row{Record: &pb.Record{Deleted: true}, TimestampMs: deletion.TimestampMs}, index}
+			newest, isKnown := s.deleted[key]
+			if !isKnown && len(s.rows[key]) > 0 {
+				newest, isKnown = s.rows[key][0], true
+			}
+			if !isKnown || newestFirst(own, newest) < 0 {
+				s.deleted[key] = own
+			}
+		}
 	}
 	return s, nil
 }
@@ -116,12 +138,14 @@ func (s search) checkIncarnation(incarnation uint64) *Error {
 }
 
 // Gets keys from the table, or from all partitions if the answer shows that it has several.
-func (t *Table) getOrSearch(ctx context.Context, keys []string, consistency Consistency) (*pb.GetKeysResponse, *Error) {
+func (t *Table) getOrSearch(
+	ctx context.Context, keys []string, consistency Consistency,
+) (*pb.GetKeysResponse, int, *Error) {
 	plain, refusal := t.getKeys(ctx, keys, consistency)
 	// The refused incarnation or bookmark may be that of another partition.
 	mayBeTopic := plain.GetHeader().GetPartitions() > 1 || refusal != nil && refusal.Kind == ErrLogRecreated
 	if t.client.asLogs || !mayBeTopic {
-		return plain, refusal
+		return plain, 0, refusal
 	}
 	// A replica that lags behind the first answer may not know the partitions yet.
 	described := consistency
@@ -130,37 +154,39 @@ func (t *Table) getOrSearch(ctx context.Context, keys []string, consistency Cons
 	}
 	found, err := t.topic(ctx, described)
 	if err != nil || found.partitions == 1 {
-		return plain, cmp.Or(refusal, err)
+		return plain, 0, cmp.Or(refusal, err)
 	}
 	s, err := t.search(ctx, found, keys, consistency)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	if err := cmp.Or(s.checkIncarnation(t.incarnation), s.checkIncarnation(consistency.Bookmark.Incarnation)); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	return s.newest(t.client, keys)
 }
 
-// The newest row of each key, with the header of the first row's partition.
-func (s search) newest(client *Client, keys []string) (*pb.GetKeysResponse, *Error) {
+// The newest row of each key, with the header and the number of the first row's partition.
+func (s search) newest(client *Client, keys []string) (*pb.GetKeysResponse, int, *Error) {
 	incomplete := s.checkComplete()
 	merged := &pb.GetKeysResponse{Header: s.answers[slices.Index(s.failures, nil)].Header}
+	first := 0
 	for _, key := range keys {
 		rows := s.rows[key]
-		if len(rows) == 0 {
+		if _, isDeleted := s.deleted[key]; isDeleted || len(rows) == 0 {
 			if incomplete != nil {
-				return nil, incomplete
+				return nil, 0, incomplete
 			}
 			continue
 		}
 		if len(merged.Rows) == 0 {
-			merged.Header = s.answers[rows[0].partition].Header
+			first = rows[0].partition
+			merged.Header = s.answers[first].Header
 		}
 		merged.Rows = append(merged.Rows, rows[0].Row)
 	}
 	s.warnIfIncomplete(client)
-	return merged, nil
+	return merged, first, nil
 }
 
 func (s search) warnIfIncomplete(client *Client) {

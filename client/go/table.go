@@ -42,7 +42,7 @@ func (t *Table) Partition(index int) *Table {
 // Row is the latest record of a key. Only a scan by offset returns deleted ones.
 type Row struct {
 	Record
-	// Offset is the record's number in the log. It serves as the row's version ([IfOffset]).
+	// Offset is the record's number in its partition.
 	Offset uint64
 	// Time is the leader's time when the record was appended.
 	Time time.Time
@@ -70,6 +70,9 @@ type Found struct {
 	Header ReadHeader
 	// Local: a [Cache] answered from its memory.
 	Local bool
+	// Version is the row's, for [Table.PutIfVersion]. Unlike its offset, it matches no row of another partition, or of a
+	// later table with the same name. It is empty if there is no row.
+	Version string
 }
 
 // FoundMany is the answer about several keys, all from one state of their log. The header of a topic's answer is that
@@ -80,12 +83,15 @@ type FoundMany struct {
 	Header ReadHeader
 	// Local: a [Cache] answered from its memory.
 	Local bool
+	// That of the first row.
+	partition int
 }
 
 func only(many FoundMany, err error) (Found, error) {
 	found := Found{Header: many.Header, Local: many.Local}
 	if len(many.Rows) > 0 {
 		found.Row = &many.Rows[0]
+		found.Version = versionParts{many.Header.Incarnation, found.Row.Offset, many.partition}.String()
 	}
 	return found, err
 }
@@ -101,11 +107,11 @@ func (t *Table) Get(ctx context.Context, key string, consistency Consistency) (F
 func (t *Table) GetMany(ctx context.Context, keys []string, consistency Consistency) (FoundMany, error) {
 	ctx, cancel := t.client.limited(ctx)
 	defer cancel()
-	answer, err := t.getOrSearch(ctx, keys, consistency)
+	answer, partition, err := t.getOrSearch(ctx, keys, consistency)
 	if err != nil {
 		return FoundMany{}, err
 	}
-	found := FoundMany{Header: headerFromWire(answer.Header)}
+	found := FoundMany{Header: headerFromWire(answer.Header), partition: partition}
 	for _, row := range answer.Rows {
 		found.Rows = append(found.Rows, rowFromWire(row))
 	}

@@ -39,8 +39,11 @@ type TailOptions struct {
 	ResumeTimeout time.Duration
 	// Patience is an alias of ResumeTimeout, and is used if that is not set.
 	Patience time.Duration
-	// Compacted includes the records that a table has kept of its trimmed ones, so offsets may have gaps.
+	// Compacted includes the records that a table has kept of its trimmed ones, so offsets may have gaps. A
+	// compacted topic is always read so.
 	Compacted bool
+	// Rules out that default.
+	uncompacted bool
 
 	session *Session
 	// For a [Follower]. The tail then has rows instead of batches.
@@ -84,7 +87,6 @@ func (c *Client) Tail(ctx context.Context, log string, options TailOptions) (*Ta
 	if err != nil {
 		return nil, err
 	}
-	c.warnOfCompacted(log, t.header.SkipsCompacted, "Client.TailTopic or TailOptions.Compacted")
 	return t, nil
 }
 
@@ -109,8 +111,16 @@ func (c *Client) tail(ctx context.Context, log string, options TailOptions) (*Ta
 	}}
 	for {
 		first, err := t.open(ctx)
+		mayAddCompacted := !t.request.Compacted && !options.uncompacted && options.filter == nil
+		if mayAddCompacted && (err.isAboutCompacted() || first.GetHeader().GetCompacts()) {
+			if err == nil {
+				t.feed.close()
+			}
+			t.request.Compacted, t.options.Compacted = true, true
+			continue
+		}
 		if err == nil {
-			t.progress.begin(cmp.Or(t.options.From, FromEnd()), options.Compacted, first.Header)
+			t.progress.begin(cmp.Or(t.options.From, FromEnd()), t.request.Compacted, first.Header)
 			t.note(first)
 			return t, nil
 		}

@@ -15,16 +15,12 @@ const MaxPartitions = 10_000
 
 // The attributes in which a topic is stored. proto/src/topics.rs explains them.
 const (
-	attributeID            = "kafka.id"
-	attributePartitions    = "kafka.partitions"
-	attributeCreated       = "kafka.created"
-	attributeCreating      = "kafka.creating"
-	attributeDeleting      = "kafka.deleting"
-	attributePartitionOf   = "kafka.partition_of"
-	attributeGrownFrom     = "kafka.grown_from"
-	attributeCompacts      = "kafka.compacts"
-	attributeSaved         = "kafka.saved"
-	attributeSettingPrefix = "kafka.config."
+	attributeID          = "kafka.id"
+	attributePartitions  = "kafka.partitions"
+	attributeCreated     = "kafka.created"
+	attributeCreating    = "kafka.creating"
+	attributeDeleting    = "kafka.deleting"
+	attributePartitionOf = "kafka.partition_of"
 )
 
 const (
@@ -107,9 +103,9 @@ func topicOf(first *pb.LogInfo) (topic, *Error) {
 	switch {
 	case attribute(first, attributeDeleting) != "":
 		return topic{}, newError(ErrLogNotFound,
-			"the topic %q is being deleted; if that was interrupted, delete it again", first.Name)
+			"the topic %q is being deleted", first.Name)
 	case found.partitions == 0 || found.partitions > 1 && found.id() == "":
-		return topic{}, newError(ErrInvalid, "the attributes %s and %s of the log %q are invalid; correct them",
+		return topic{}, newError(ErrInvalid, "the attributes %s and %s of the log %q are invalid; delete the log",
 			attributeID, attributePartitions, first.Name)
 	}
 	return found, nil
@@ -226,7 +222,7 @@ func (c *Client) findPartition(ctx context.Context, t topic, index int) (*pb.Log
 	case current.isCopy():
 		return nil, broken(EffectNone, "partition %d of %q has not been copied to this cluster yet", index, name)
 	case index >= current.created():
-		return nil, broken(EffectNone, "partition %d of %q is being created; if that was interrupted, repeat it",
+		return nil, broken(EffectNone, "partition %d of %q has not been created yet",
 			index, name)
 	}
 	// The creation may have finished between the two calls.

@@ -4,15 +4,10 @@ import (
 	"context"
 	"errors"
 	"io"
-	"maps"
-	"slices"
 	"time"
 
 	pb "quorate/internal/quoratev1"
 )
-
-// Archives and writers keep their progress in cursors with these prefixes, which are no consumers.
-var internalCursorPrefixes = []string{"_archive.", "_progress."}
 
 // GroupLag says how far a consumer group is behind: the workers that share a cursor's name, or one of Kafka's groups.
 type GroupLag struct {
@@ -31,39 +26,23 @@ type GroupLag struct {
 // TopicLag returns the lag of each consumer group, sorted by the cursor's name. It fails if a partition is lost or
 // can't be reached, and names it.
 func (c *Client) TopicLag(ctx context.Context, name string) ([]GroupLag, error) {
-	logs, cursors, err := c.topicCursors(ctx, name, "")
+	request := &pb.DescribeTopicRequest{Name: name, WithLag: true}
+	answer, err := askAboutTopic(ctx, c, name, false,
+		func(ctx context.Context, stub pb.TopicServiceClient) (*pb.DescribeTopicResponse, error) {
+			return stub.DescribeTopic(ctx, request)
+		})
 	if err != nil {
 		return nil, err
 	}
 	var groups []GroupLag
-	for _, cursor := range slices.Sorted(maps.Keys(cursors)) {
-		if hasAnyPrefix(cursor, internalCursorPrefixes) {
-			continue
-		}
-		group := GroupLag{Cursor: cursor}
-		for _, log := range logs {
-			behind := lagWithoutCursor(log)
-			if info, exists := cursors[cursor][log.Name]; exists {
-				behind = info.BehindRecords
-			}
-			group.Partitions = append(group.Partitions, behind)
+	for _, lag := range answer.Lag {
+		group := GroupLag{Cursor: lag.Cursor, Partitions: lag.Records}
+		for _, behind := range lag.Records {
 			group.Records += behind
 		}
 		groups = append(groups, group)
 	}
 	return groups, nil
-}
-
-// In a compacted topic's partition, this includes an estimate of the compacted records: one for each key, as far as the
-// offsets before the log's start allow.
-func lagWithoutCursor(log *pb.LogInfo) uint64 {
-	records := log.NextOffset - log.StartOffset
-	cleanup := log.GetTable().GetLimits().GetCleanup()
-	isTopic := attribute(log, attributeCompacts) != "" || attribute(log, attributePartitionOf) != ""
-	if !isTopic || cleanup.GetPolicy() == pb.CleanupPolicy_CLEANUP_POLICY_DELETE {
-		return records
-	}
-	return records + min(log.GetTable().GetKeys(), log.StartOffset-min(log.StartOffset, cleanup.GetFirstOffset()))
 }
 
 // A topic's partitions, and its cursors by name and then by log. An empty cursor selects all.
@@ -142,7 +121,7 @@ func (c *Client) placeOf(ctx context.Context, log *pb.LogInfo, start Start, shar
 	}
 	reader, err := c.AsLogs().Read(ctx, log.Name, ReadOptions{
 		From: start, MaxRecords: 1, Consistency: Consistency{Level: Linearizable}, Incarnation: log.Incarnation,
-		Compacted: !shared,
+		Compacted: !shared, uncompacted: shared,
 	})
 	if err != nil {
 		return CursorPlace{}, err

@@ -25,6 +25,8 @@ func TestKeysOfTopicsOnRealNodes(t *testing.T) {
 		"an-offset-of-another-partition-is-refused":   checkAmbiguousOffset,
 		"what-needs-one-log-is-refused":               checkWritesOfOneLog,
 		"a-lost-partition-never-proves-a-key-absent":  checkKeysOfLostPartition,
+		"a-deletion-hides-an-older-row":               checkHiddenRow,
+		"a-version-matches-only-its-row":              checkRowVersions,
 		"compacted-records-reach-readers-and-workers": checkCompactedRecords,
 		"growth-keeps-the-topics-settings":            checkGrownSettings,
 		"calls-for-partition-0-are-refused-or-warn":   checkCallsForOneLog,
@@ -127,7 +129,7 @@ func checkAmbiguousOffset(t topicTest) {
 	t.put(users.Partition(0), "abc", "read")
 	_, err := users.Delete(t.ctx, "abc")
 	check(t, err)
-	t.put(users, "abc", "other")
+	t.put(users.Partition(3), "abc", "other")
 	_, err = users.Put(t.ctx, "abc", []byte("stale"), quorate.IfOffset("abc", 0))
 	expectFailure(t.T, err, quorate.ErrInvalid, quorate.EffectNone)
 	_, err = t.client.AsLogs().TrimLog(t.ctx, t.topic, 2, quorate.ChangeOptions{})
@@ -194,6 +196,42 @@ func checkKeysOfLostPartition(t topicTest) {
 	t.expect(t.get(users, "abc"), "[changed]")
 }
 
+func checkHiddenRow(t topicTest) {
+	table := t.client.Table(t.topic)
+	old, err := table.Partition(0).Put(t.ctx, "ada", []byte("old"))
+	check(t, err)
+	t.until("the clock has advanced", func() bool { return time.Since(old.Time) > 2*time.Millisecond })
+	check(t, second(table.Partition(1).Delete(t.ctx, "ada")))
+	found, err := table.Get(t.ctx, "ada", quorate.Consistency{})
+	check(t, err)
+	t.expect(found.Row == nil, "true")
+	for row, err := range t.client.ScanTopic(t.ctx, t.topic, quorate.ScanOptions{}) {
+		t.Error(row, err)
+	}
+	check(t, second(table.Put(t.ctx, "ada", []byte("new"), quorate.IfAbsent("ada"))))
+	found, err = table.Get(t.ctx, "ada", quorate.Consistency{})
+	check(t, err)
+	t.expect(string(found.Row.Value), "new")
+}
+
+func checkRowVersions(t topicTest) {
+	table := t.client.Table(t.topic)
+	put := func(version string) error { return second(table.PutIfVersion(t.ctx, "ada", nil, version)) }
+	check(t, put(""))
+	t.refused(put(""), quorate.ErrKeyMismatch)
+	found, err := table.Get(t.ctx, "ada", quorate.Consistency{})
+	check(t, err)
+	t.refused(put(fmt.Sprintf("%d-%d", found.Header.Incarnation, found.Row.Offset)), quorate.ErrKeyMismatch)
+	t.refused(put("41"), quorate.ErrInvalid)
+	check(t, put(found.Version))
+	t.refused(put(found.Version), quorate.ErrKeyMismatch)
+
+	check(t, t.client.DeleteTopic(t.ctx, t.topic))
+	createCompactedTopic(t)
+	check(t, put(""))
+	t.refused(put(found.Version), quorate.ErrLogRecreated)
+}
+
 // Leaves partition 0 with compacted records at the offsets 1 and 3, and one more in its log.
 func (t topicTest) compact() {
 	for _, key := range []string{"cy", "eve", "cy", "cy", "fay"} {
@@ -211,7 +249,7 @@ func checkCompactedRecords(t topicTest) {
 	t.expect(t.take(t.tail(quorate.FromOldest()), 3), all)
 
 	// This read ends in a gap.
-	reader, err := t.client.AsLogs().Read(t.ctx, t.topic, quorate.ReadOptions{To: 3, Compacted: true})
+	reader, err := t.client.AsLogs().Read(t.ctx, t.topic, quorate.ReadOptions{To: 3})
 	check(t, err)
 	for record, err := range reader.All(t.ctx) {
 		check(t, err)

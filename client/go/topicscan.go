@@ -19,7 +19,8 @@ type TopicRow struct {
 }
 
 // ScanTopic is [Table.Scan] for all partitions of a topic. The rows are sorted by key. If several partitions have a key,
-// it returns the row that was written last. The partitions are read at different moments.
+// the record that was written last counts, also if it is a deletion.
+// The partitions are read at different moments.
 //
 // An error is the last element. It names the partition if one is lost or can't be reached. FromOffset and a bookmark
 // belong to one partition, and are refused.
@@ -39,7 +40,8 @@ func (c *Client) scanTopic(ctx context.Context, name string, options ScanOptions
 	if err != nil {
 		return err
 	}
-	scanners := make([]*Scanner, len(logs))
+	// The rows of each partition, and then the deletions of each, which hide older rows of the others.
+	scanners := make([]*Scanner, 2*len(logs))
 	defer func() {
 		for _, scanner := range scanners {
 			if scanner != nil {
@@ -47,20 +49,22 @@ func (c *Client) scanTopic(ctx context.Context, name string, options ScanOptions
 			}
 		}
 	}()
-	err = forPartitions(0, len(logs), func(index int) (err *Error) {
-		scanners[index], err = c.Table(name).Partition(index).WithIncarnation(logs[index].Incarnation).scan(ctx, options)
+	err = forPartitions(0, len(scanners), func(source int) (err *Error) {
+		index, own := source%len(logs), options
+		own.MaxRows, own.deletions = 0, source >= len(logs)
+		scanners[source], err = c.Table(name).Partition(index).WithIncarnation(logs[index].Incarnation).scan(ctx, own)
 		return err.inPartition(name, index)
 	})
 	if err != nil {
 		return err
 	}
 	next := &nextRows{reverse: options.Reverse}
-	advance := func(index int) *Error {
-		scanner := scanners[index]
+	advance := func(source int) *Error {
+		scanner := scanners[source]
 		if err := scanner.fill(ctx); err != nil || len(scanner.ready) == 0 {
-			return err.inPartition(name, index)
+			return err.inPartition(name, source%len(logs))
 		}
-		heap.Push(next, heldRow{scanner.ready[0], index})
+		heap.Push(next, heldRow{scanner.ready[0], source})
 		scanner.ready = scanner.ready[1:]
 		return nil
 	}
@@ -72,7 +76,7 @@ func (c *Client) scanTopic(ctx context.Context, name string, options ScanOptions
 	var previous *pb.Row
 	for count := uint64(0); next.Len() > 0; {
 		row := heap.Pop(next).(heldRow)
-		if previous == nil || compareKeys(previous, row.Row) != 0 {
+		if (previous == nil || compareKeys(previous, row.Row) != 0) && row.partition < len(logs) {
 			count++
 			if !yield(TopicRow{Row: rowFromWire(row.Row), Partition: row.partition}, nil) || count == options.MaxRows {
 				return nil

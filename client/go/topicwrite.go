@@ -73,6 +73,9 @@ func (t *Table) route(ctx context.Context, part AppendPart) ([]AppendPart, *Erro
 		return nil, err
 	}
 	for _, condition := range part.If {
+		if condition.partition != nil && !slices.Equal(indexes, []int{*condition.partition}) {
+			return nil, newError(ErrKeyMismatch, "the key's row is no longer in the partition of this version")
+		}
 		if err := s.checkUnambiguous(ctx, t.client, condition); err != nil {
 			return nil, err
 		}
@@ -97,6 +100,13 @@ func (s search) partitionsFor(part AppendPart, keys []string) ([]int, *Error) {
 	var indexes []int
 	for _, key := range keys {
 		rows := s.rows[key]
+		if deletion, isDeleted := s.deleted[key]; isDeleted {
+			// Only there is the write certain to be later than the deletion, whatever the leaders' clocks say.
+			if len(part.If) > 0 {
+				rows = nil
+			}
+			rows = append([]heldRow{deletion}, rows...)
+		}
 		if len(rows) == 0 {
 			indexes = append(indexes, PartitionFor([]byte(key), s.topic.partitions))
 		} else if len(keys) == 1 && slices.Contains(part.If, IfAbsent(key)) {

@@ -49,6 +49,7 @@ func (s search) hadRow(ctx context.Context, client *Client, index int, key strin
 	reader, err := client.AsLogs().Read(ctx, s.topic.logName(index), ReadOptions{
 		From:        FromOffset(offset),
 		MaxRecords:  1,
+		uncompacted: true,
 		Incarnation: header.Incarnation,
 		Consistency: Consistency{Level: Eventual, Bookmark: header.Bookmark()},
 	})

@@ -13,9 +13,9 @@ func (c *Client) warnOfPartitions(log string, partitions uint32) {
 	}
 }
 
-func (c *Client) warnOfCompacted(log string, areSkipped bool, instead string) {
+func (c *Client) warnOfCompacted(log string, areSkipped bool) {
 	if areSkipped {
-		c.warn(log, "this call leaves out the compacted records of the topic", "use", instead)
+		c.warn(log, "this call leaves out the compacted records of the topic", "use", "Client.ConsumeTopic")
 	}
 }
 

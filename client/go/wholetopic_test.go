@@ -8,6 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/grpc/metadata"
+
 	"quorate"
 	"quorate/quoratev1"
 )
@@ -103,7 +105,7 @@ func (t topicTest) list(prefix string) string {
 	return fmt.Sprint(counts, strays)
 }
 
-// Changes the topic's attributes, as a program does that is interrupted after its first step.
+// Changes the topic's attributes, as a program of 0.10.0 does that is interrupted after its first step.
 func (t topicTest) setAttributes(changes map[string]string) {
 	t.Helper()
 	connection, err := t.client.Connection(t.cluster.endpoints[0])
@@ -118,7 +120,7 @@ func (t topicTest) setAttributes(changes map[string]string) {
 		entries = append(entries, &quoratev1.Attribute{Name: name, Value: value})
 	}
 	request := &quoratev1.SetAttributesRequest{Name: t.topic, Attributes: &quoratev1.Attributes{Entries: entries}}
-	check(t, second(stub.SetAttributes(t.ctx, request)))
+	check(t, second(stub.SetAttributes(metadata.AppendToOutgoingContext(t.ctx, "quorate-topic-step", "true"), request)))
 }
 
 func checkTopicReaders(t topicTest) {

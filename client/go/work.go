@@ -256,7 +256,7 @@ func (c *Consumer) read(ctx context.Context) ([]ReadRecord, error) {
 		if handed.To == 0 {
 			tailer, err := c.persistent.Tail(ctx, c.log, TailOptions{
 				From: FromOffset(handed.From), Consistency: consistency, Incarnation: work.incarnation,
-				Compacted: c.partition != nil,
+				Compacted: c.partition != nil, uncompacted: true,
 			})
 			if err != nil {
 				return nil, err
@@ -265,6 +265,7 @@ func (c *Consumer) read(ctx context.Context) ([]ReadRecord, error) {
 		} else {
 			reader, err := c.persistent.Read(ctx, c.log, ReadOptions{
 				From: FromOffset(handed.From), To: handed.To, Consistency: consistency, Incarnation: work.incarnation,
+				uncompacted: true,
 			})
 			if err != nil {
 				return nil, err
@@ -288,7 +289,7 @@ func (c *Consumer) wait(ctx context.Context, claimed Claimed) {
 	ctx, cancel := context.WithTimeout(ctx, pause)
 	defer cancel()
 	tailer, err := c.persistent.Tail(ctx, c.log, TailOptions{
-		From: FromOffset(claimed.NextOffset), Incarnation: claimed.Incarnation,
+		From: FromOffset(claimed.NextOffset), Incarnation: claimed.Incarnation, uncompacted: true,
 		Consistency: Consistency{Level: Eventual, AtLeast: []Position{claimed.Position}},
 	})
 	if err == nil {

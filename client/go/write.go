@@ -13,10 +13,13 @@ type KeyCondition struct {
 	Key string
 	// Offset is the row's. nil: the key must have no row.
 	Offset *uint64
+	// The partition that must have the row. nil: any.
+	partition *int
 }
 
-// IfOffset requires that the key's row has this offset: [Row.Offset], or [Appended.FirstOffset] of a put.
-func IfOffset(key string, offset uint64) KeyCondition { return KeyCondition{key, &offset} }
+// IfOffset requires that the key's row has this offset: [Row.Offset], or [Appended.FirstOffset] of a put. A row of a
+// later table with the same name can have it too, which [Table.PutIfVersion] rules out.
+func IfOffset(key string, offset uint64) KeyCondition { return KeyCondition{Key: key, Offset: &offset} }
 
 // IfAbsent requires that the key has no row.
 func IfAbsent(key string) KeyCondition { return KeyCondition{Key: key} }
@@ -81,7 +84,8 @@ func (c *Client) writeTables(ctx context.Context, session *Session, parts []Appe
 		whole[at].solePartition = !c.asLogs
 	}
 	appended, err := c.writeLogs(ctx, session, whole)
-	if err != nil && err.Partitioned && err.Effect == EffectNone {
+	// The refused incarnation may be that of another partition.
+	if err != nil && (err.Partitioned || err.Kind == ErrLogRecreated && !c.asLogs) && err.Effect == EffectNone {
 		appended, err = c.writePartitions(ctx, session, parts)
 	}
 	if err != nil {

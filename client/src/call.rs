@@ -45,11 +45,13 @@ pub(crate) struct Call<'a> {
     pub(crate) requested: Option<&'a Consistency>,
     /// The call has a producer sequence.
     pub(crate) producer: bool,
+    /// Its work grows with a topic, so one attempt may take all the time.
+    pub(crate) is_long: bool,
 }
 
 impl<'a> Call<'a> {
     pub(crate) fn write(rpc: &'static str, log: &'a str, safety: Safety) -> Self {
-        Self { rpc, log, safety, requested: None, producer: false }
+        Self { rpc, log, safety, requested: None, producer: false, is_long: false }
     }
 
     /// A call to the leader of `log`. It is repeated if the schema allows that.
@@ -63,7 +65,7 @@ impl<'a> Call<'a> {
     }
 
     pub(crate) fn read(rpc: &'static str, log: &'a str, requested: &'a Consistency) -> Self {
-        Self { rpc, log, safety: Safety::Repeatable, requested: Some(requested), producer: false }
+        Self { requested: Some(requested), ..Self::write(rpc, log, Safety::Repeatable) }
     }
 }
 
@@ -271,6 +273,7 @@ impl Client {
             Some(requested) if elsewhere(requested) => {
                 Backoff::new(CATCH_UP, ATTEMPT_TIMEOUT).doubled(number)
             }
+            _ if call.is_long => self.timeout(),
             _ => ATTEMPT_TIMEOUT,
         }
     }

@@ -418,6 +418,11 @@ impl Error {
         self.0.from_node
     }
 
+    /// Whether a read was refused because it began among a topic's compacted records.
+    pub(crate) fn is_about_compacted(&self) -> bool {
+        self.kind() == ErrorKind::Trimmed && self.read_header().is_some_and(|it| it.compacts)
+    }
+
     /// Whether the stream ended only because the reader was too slow.
     pub(crate) fn is_behind(&self) -> bool {
         self.0.behind

@@ -19,7 +19,7 @@ const MAX_REMEMBERED: usize = 16_384;
 pub struct Notice {
     /// The log that the call has named.
     pub log: String,
-    /// `read`, `tail`, `consume`, `get` or `put`.
+    /// `consume`, `get` or `put`.
     pub call: &'static str,
     /// What was left out.
     pub kind: NoticeKind,
@@ -34,7 +34,7 @@ pub enum NoticeKind {
         /// The topic's number of partitions.
         partitions: u32,
     },
-    /// The records that compaction has kept below the log's start.
+    /// A worker passes over the records that compaction has kept below the log's start.
     SkipsCompacted,
     /// Partitions that could not be searched for a key. They may have other rows of it.
     Unanswered {
@@ -46,10 +46,7 @@ pub enum NoticeKind {
 impl fmt::Display for Notice {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { log, call, kind } = self;
-        let instead = match *call {
-            "consume" => "Client::consume_topic".to_owned(),
-            _ => format!("Topics::{call}"),
-        };
+        let instead = "Client::consume_topic";
         match kind {
             NoticeKind::OnePartition { partitions } => write!(
                 f,

@@ -37,7 +37,8 @@ pub struct Read {
     session: Option<Session>,
     verify: bool,
     keep_kafka_batches: bool,
-    compacted: bool,
+    /// `None`: if the log is a partition of a compacted topic.
+    compacted: Option<bool>,
 }
 
 impl Client {
@@ -70,7 +71,7 @@ impl Client {
             session: None,
             verify: true,
             keep_kafka_batches: false,
-            compacted: false,
+            compacted: None,
         }
     }
 }
@@ -102,9 +103,15 @@ impl Read {
     }
 
     /// Also reads the records that compaction has kept below the start of a table's log. Their offsets have gaps.
-    /// It has no effect on other logs.
+    /// This is the default for a compacted topic, and has no effect on logs that are no tables.
     pub fn compacted(mut self) -> Self {
-        self.compacted = true;
+        self.compacted = Some(true);
+        self
+    }
+
+    /// Leaves out a topic's compacted records, so that the offsets have no gaps.
+    pub fn uncompacted(mut self) -> Self {
+        self.compacted = Some(false);
         self
     }
 
@@ -179,26 +186,30 @@ impl Read {
     /// - [`OutOfRange`](crate::ErrorKind::OutOfRange) if it is beyond the end of the log
     /// - [`Deadline`](crate::ErrorKind::Deadline) or [`TooStale`](crate::ErrorKind::TooStale) if
     ///   the consistency could not be met
-    pub async fn open(self) -> Result<Reader> {
+    pub async fn open(mut self) -> Result<Reader> {
         let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
         let (feed, header, first) = loop {
             match self.begin(reading.required()).await {
+                Ok((_, header, _)) if self.compacted.is_none() && header.skips_compacted => {
+                    self.compacted = Some(true);
+                }
                 Ok(began) => break began,
+                Err(error) if self.compacted.is_none() && error.is_about_compacted() => {
+                    self.compacted = Some(true);
+                }
                 Err(error) => reading.refused(error).await?,
             }
         };
         reading.answered(&header);
         self.client.check_whole(&self.log, &header)?;
-        if header.skips_compacted {
-            self.client.note(&self.log, "read", crate::NoticeKind::SkipsCompacted);
-        }
-        let readable = readable(&header, self.compacted);
+        let compacted = self.compacted == Some(true);
+        let readable = readable(&header, compacted);
         let start = self.start.resolve(&readable, readable.start);
         let end = self.to_offset.unwrap_or(u64::MAX).min(header.next_offset);
-        let mut progress = ReadProgress::new(start, self.verify).compacted(self.compacted, &header);
+        let mut progress = ReadProgress::new(start, self.verify).compacted(compacted, &header);
         progress.push(first);
         Ok(Reader {
-            compacted: self.compacted,
+            compacted,
             keep_kafka_batches: self.keep_kafka_batches,
             feed,
             progress,
@@ -225,7 +236,7 @@ impl Read {
             consistency: Some(required.to_wire()),
             incarnation: self.incarnation,
             packings: packings(self.keep_kafka_batches),
-            compacted: self.compacted,
+            compacted: self.compacted == Some(true),
         };
         let resume_timeout = Some(self.client.timeout());
         Feed::open(

@@ -100,6 +100,9 @@ pub const ACTING_FOR_CERTIFICATE: &str = "quorate-acting-for-certificate";
 /// With this header, a node that doesn't lead refuses a write and names the leader, instead of forwarding it.
 pub const REDIRECT: &str = "quorate-redirect";
 
+/// Marks a node's call as a step in a change of a topic, which the node has authorized as a whole.
+pub const TOPIC_STEP: &str = "quorate-topic-step";
+
 /// A header of the response to a forwarded write: the `HOST:PORT` of the leader that has answered.
 pub const FORWARDED_TO: &str = "quorate-forwarded-to";
 

@@ -14,6 +14,8 @@ pub const MAX_PARTITIONS: u32 = 10_000;
 /// Kafka's limit on a topic's name.
 pub const MAX_NAME_BYTES: usize = 249;
 
+/// The names of all these attributes begin with this. Only nodes write them.
+pub const PREFIX: &str = "kafka.";
 /// Of `T`: a random id. The incarnation can't serve, because a restore or a forced promotion
 /// changes it.
 pub const ID: &str = "kafka.id";

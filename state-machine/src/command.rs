@@ -30,7 +30,10 @@ pub use crate::{
         commit::{CommitCursor, Decided, GroupOwner},
     },
     group::{commands::*, fork::ForkGroup},
-    logs::{commands::*, inherited::Inherited},
+    logs::{
+        commands::*,
+        inherited::{Inherited, InheritedCursor},
+    },
     lost::commands::GiveUpRecords,
     mirror::{change::*, commands::*},
     placement::SetPlacement,
@@ -175,7 +178,7 @@ macro_rules! commands {
                 let is_in = |kinds: Kinds| kinds.iter().any(|(known, _)| *known == kind);
                 let command = match kind {
                     AS => {
-                        let principal = access::read_name(&mut input)?;
+                        let principal = access::read_sender(&mut input)?;
                         if input.0.first() == Some(&AS) {
                             return Err(Malformed("a command of two principals"));
                         }
@@ -204,7 +207,7 @@ macro_rules! commands {
                     }
                     Self::SetAccess(view) => Command::SetAccess(view.to_change()),
                     Self::As { principal, command } => Command::As {
-                        principal: PrincipalName::new(principal).expect("decoding checks names"),
+                        principal: PrincipalName::of_sender(principal),
                         command: Box::new(command.to_command()),
                     },
                     $(Self::$name(command) => command.clone().into(),)+
@@ -224,9 +227,14 @@ macro_rules! commands {
             /// The principal on whose behalf it runs.
             pub(crate) fn principal(&self) -> Option<&'a str> {
                 match self {
-                    Self::As { principal, .. } => Some(principal),
+                    Self::As { principal, .. } if *principal != access::NODE => Some(principal),
                     _ => None,
                 }
+            }
+
+            /// Whether it is a step of a change that a node has authorized as a whole.
+            pub(crate) fn is_by_node(&self) -> bool {
+                matches!(self, Self::As { principal, .. } if *principal == access::NODE)
             }
 
             /// Runs an authorized command.
@@ -277,6 +285,9 @@ impl Command {
     /// The format level that introduced the command's kind. It encodes the command, so it is slow.
     #[must_use]
     pub fn level(&self) -> FormatLevel {
+        if matches!(self, Self::As { principal, .. } if principal.as_str() == access::NODE) {
+            return FormatLevel::V0_11;
+        }
         let mut content = Vec::new();
         self.encode(&mut content);
         let kind = inner(&content)[0];

@@ -233,6 +233,12 @@ impl LogDescription {
         self.table.as_ref().is_some_and(|table| table.is_compacted(self.start_offset))
     }
 
+    /// Whether it is a table of a topic, whose readers expect the compacted records too.
+    #[must_use]
+    pub fn compacts(&self) -> bool {
+        self.table.as_ref().is_some_and(|table| table.is_topic())
+    }
+
     /// The incarnation that clients see.
     #[must_use]
     pub fn shown(&self) -> Incarnation {

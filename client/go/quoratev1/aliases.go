@@ -186,6 +186,11 @@ const ErrorReason_ERROR_REASON_PARTITIONED = pb.ErrorReason_ERROR_REASON_PARTITI
 const ErrorReason_ERROR_REASON_FULL_LOG = pb.ErrorReason_ERROR_REASON_FULL_LOG
 const ErrorReason_ERROR_REASON_FULL_QUEUE = pb.ErrorReason_ERROR_REASON_FULL_QUEUE
 const ErrorReason_ERROR_REASON_NEVER_FITS = pb.ErrorReason_ERROR_REASON_NEVER_FITS
+const ErrorReason_ERROR_REASON_UNKNOWN_TOPIC = pb.ErrorReason_ERROR_REASON_UNKNOWN_TOPIC
+const ErrorReason_ERROR_REASON_LOST_PARTITION = pb.ErrorReason_ERROR_REASON_LOST_PARTITION
+const ErrorReason_ERROR_REASON_PARTITION_COUNT = pb.ErrorReason_ERROR_REASON_PARTITION_COUNT
+const ErrorReason_ERROR_REASON_TOPIC_SETTING = pb.ErrorReason_ERROR_REASON_TOPIC_SETTING
+const ErrorReason_ERROR_REASON_TOPIC_BLOCKED = pb.ErrorReason_ERROR_REASON_TOPIC_BLOCKED
 
 var ErrorReason_name = pb.ErrorReason_name
 var ErrorReason_value = pb.ErrorReason_value
@@ -336,6 +341,7 @@ type TableInfo = pb.TableInfo
 type KeyFilter = pb.KeyFilter
 type GetKeysRequest = pb.GetKeysRequest
 type GetKeysResponse = pb.GetKeysResponse
+type KeyDeletion = pb.KeyDeletion
 type ScanTableRequest = pb.ScanTableRequest
 type ScanTableResponse = pb.ScanTableResponse
 type RowBatch = pb.RowBatch
@@ -401,3 +407,53 @@ type LogService_TailManyServer = pb.LogService_TailManyServer
 type LogService_ScanTableServer = pb.LogService_ScanTableServer
 
 var LogService_ServiceDesc = pb.LogService_ServiceDesc
+
+type TopicDefaults = pb.TopicDefaults
+type CreateTopicRequest = pb.CreateTopicRequest
+type CreateTopicResponse = pb.CreateTopicResponse
+type ChangeTopicRequest = pb.ChangeTopicRequest
+type ChangeTopicRequest_Partitions = pb.ChangeTopicRequest_Partitions
+type ChangeTopicRequest_Settings = pb.ChangeTopicRequest_Settings
+type ChangeTopicRequest_Replicas = pb.ChangeTopicRequest_Replicas
+type ChangeTopicRequest_Recreate = pb.ChangeTopicRequest_Recreate
+type ChangeTopicRequest_Adopt = pb.ChangeTopicRequest_Adopt
+type ChangeTopicRequest_Follow = pb.ChangeTopicRequest_Follow
+type ChangeTopicResponse = pb.ChangeTopicResponse
+type SettingsChange = pb.SettingsChange
+type SettingEdit = pb.SettingEdit
+type SettingEdit_Set = pb.SettingEdit_Set
+type SettingEdit_Append = pb.SettingEdit_Append
+type SettingEdit_Subtract = pb.SettingEdit_Subtract
+type FollowDefaults = pb.FollowDefaults
+type DeleteTopicRequest = pb.DeleteTopicRequest
+type DeleteTopicResponse = pb.DeleteTopicResponse
+type TopicInfo = pb.TopicInfo
+type DescribeTopicRequest = pb.DescribeTopicRequest
+type DescribeTopicResponse = pb.DescribeTopicResponse
+type TopicPartition = pb.TopicPartition
+type TopicPartition_Log = pb.TopicPartition_Log
+type TopicPartition_Error = pb.TopicPartition_Error
+type TopicLag = pb.TopicLag
+type ListTopicsRequest = pb.ListTopicsRequest
+type ListTopicsResponse = pb.ListTopicsResponse
+type CreatePartitionRequest = pb.CreatePartitionRequest
+
+var File_quorate_v1_topic_proto = pb.File_quorate_v1_topic_proto
+
+const TopicService_CreateTopic_FullMethodName = pb.TopicService_CreateTopic_FullMethodName
+const TopicService_ChangeTopic_FullMethodName = pb.TopicService_ChangeTopic_FullMethodName
+const TopicService_DeleteTopic_FullMethodName = pb.TopicService_DeleteTopic_FullMethodName
+const TopicService_DescribeTopic_FullMethodName = pb.TopicService_DescribeTopic_FullMethodName
+const TopicService_ListTopics_FullMethodName = pb.TopicService_ListTopics_FullMethodName
+const TopicService_CreatePartition_FullMethodName = pb.TopicService_CreatePartition_FullMethodName
+
+type TopicServiceClient = pb.TopicServiceClient
+
+var NewTopicServiceClient = pb.NewTopicServiceClient
+
+type TopicServiceServer = pb.TopicServiceServer
+type UnimplementedTopicServiceServer = pb.UnimplementedTopicServiceServer
+type UnsafeTopicServiceServer = pb.UnsafeTopicServiceServer
+
+var RegisterTopicServiceServer = pb.RegisterTopicServiceServer
+var TopicService_ServiceDesc = pb.TopicService_ServiceDesc

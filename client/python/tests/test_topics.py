@@ -25,6 +25,20 @@ def topic(client: Client, log: str) -> str:
     return name
 
 
+def test_a_version_matches_only_its_own_row(client: Client, topic: str) -> None:
+    table = client.table(topic)
+    version = table.get("ada").version
+    assert version is not None
+    for other in version.removesuffix("-1"), table.get("nobody").version:
+        with pytest.raises(quorate.KeyMismatch):
+            table.put("ada", "stale", if_version=other)
+    with pytest.raises(quorate.Invalid):
+        table.put("ada", "stale", if_version="41")
+    table.put("ada", "second", if_version=version)
+    with pytest.raises(quorate.KeyMismatch):
+        table.delete("ada", if_version=version)
+
+
 def test_a_session_reads_its_write_to_another_partition(client: Client, topic: str) -> None:
     session = client.session()
     session.table(topic).put("ada", "second")

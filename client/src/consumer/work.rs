@@ -115,7 +115,11 @@ impl Claimant {
                     .from_offset(first.from_offset)
                     .consistency(consistency);
                 let tail = tail.incarnation(claimed.incarnation).on_trimmed(OnTrimmed::Skip);
-                let tail = if self.settings.is_topic { tail.shared().compacted() } else { tail };
+                let tail = if self.settings.is_topic {
+                    tail.shared().compacted()
+                } else {
+                    tail.uncompacted()
+                };
                 let is_last = self.is_last(first);
                 Work::Ordered {
                     claim,
@@ -267,7 +271,7 @@ impl Claimant {
                     let end = next.to_offset.unwrap_or(u64::MAX);
                     let at_least = Consistency::eventual().at_least(position.clone());
                     let read = self.settings.client.single_logs().read(&self.settings.log);
-                    let read = read.from_offset(next.from_offset).to_offset(end);
+                    let read = read.uncompacted().from_offset(next.from_offset).to_offset(end);
                     match read
                         .consistency(at_least)
                         .incarnation(self.origin.incarnation)
@@ -340,7 +344,7 @@ impl Claimant {
     async fn wait_for(&self, next: u64, timeout: Duration) {
         let tail = self.settings.client.single_logs().tail(&self.settings.log).from_offset(next);
         let record = async {
-            let mut tailer = tail.consistency(Consistency::eventual()).open().await?;
+            let mut tailer = tail.uncompacted().consistency(Consistency::eventual()).open().await?;
             while !matches!(tailer.next().await?, TailEvent::Batch(_)) {}
             Ok::<_, Error>(())
         };

@@ -36,8 +36,14 @@ pub enum ErrorReason {
     },
     /// There is no such topic, or it has fewer partitions.
     UnknownTopic,
-    /// A partition's log is missing, and may have had records.
-    LostPartition,
+    /// This log of a partition is missing, and may have had records.
+    LostPartition(String),
+    /// The topic can't get this number of partitions.
+    PartitionCount,
+    /// Topics have no such setting, or it can't have this value.
+    TopicSetting,
+    /// Other data is in a topic's way, such as a log that has a partition's name.
+    TopicBlocked,
     /// The call means a whole topic, and can't be made in one step because the topic has several partitions.
     Partitioned,
     /// The connection has failed, possibly because of its TLS settings.
@@ -62,6 +68,11 @@ impl ErrorReason {
             }
             wire::ErrorReason::MissingLog => Self::MissingLog(detail.log.clone()),
             wire::ErrorReason::Partitioned => Self::Partitioned,
+            wire::ErrorReason::UnknownTopic => Self::UnknownTopic,
+            wire::ErrorReason::LostPartition => Self::LostPartition(detail.log.clone()),
+            wire::ErrorReason::PartitionCount => Self::PartitionCount,
+            wire::ErrorReason::TopicSetting => Self::TopicSetting,
+            wire::ErrorReason::TopicBlocked => Self::TopicBlocked,
         })
     }
 }

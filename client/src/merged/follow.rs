@@ -151,7 +151,7 @@ impl Follower {
     async fn follow(&mut self) -> Result<()> {
         let known = self.shared.borrow().state.logs[&self.site];
         let mut next_offset = known.next_offset;
-        let mut tail = self.client.tail(&self.log).from_offset(next_offset);
+        let mut tail = self.client.tail(&self.log).uncompacted().from_offset(next_offset);
         tail = tail.consistency(self.consistency()).incarnation(known.incarnation);
         tail = tail.header_interval(HEADER_INTERVAL).resume_timeout(Some(self.client.timeout()));
         let mut tailer = tail.open().await?;

@@ -1,6 +1,6 @@
 //! Adds and cancels scheduled records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream};
@@ -58,11 +58,12 @@ impl Schedule {
         let mut rows = BatchBuilder::new();
         row::push(&mut rows, id.clone(), record, details.clone(), when)?;
         let topic = self.topic().boxed().await?;
-        let partition = partition_for(&routed_by, topic.partitions);
+        let row = rows.build()?;
+        let partition = self.partition_of(&topic, &routed_by, &row).boxed().await?;
         if may_be_waiting && topic.partitions > 1 {
-            self.replace(&topic, partition, &id, rows.build()?).boxed().await?;
+            self.replace(&topic, partition, &id, row).boxed().await?;
         } else {
-            self.write(&topic, partition, rows.build()?).boxed().await?;
+            self.write(&topic, partition, row).boxed().await?;
         }
         Ok(id)
     }
@@ -123,6 +124,24 @@ impl Schedule {
         // A repeated call has to reach the log's memory of the first one, although the row is gone.
         let looks_first = partitions > 1 && self.producer_id.is_none();
         self.remove((0..partitions).collect(), &id, looks_first).boxed().await
+    }
+
+    /// The partition for this key. A call that is repeated after a growth returns to that of its first attempt.
+    async fn partition_of(&self, topic: &Topic, key: &[u8], row: &Batch) -> Result<u32> {
+        let current = partition_for(key, topic.partitions);
+        let counts = topic.earlier_counts().into_iter().filter(|_| self.producer_id.is_some());
+        let earlier: BTreeSet<u32> = counts.map(|count| partition_for(key, count)).collect();
+        for partition in earlier.into_iter().filter(|partition| *partition != current) {
+            let Some(table) = self.find(partition).await? else { continue };
+            // No log ends at this offset, and a log recognises a repetition before it checks that.
+            let options = AppendOptions { expected_offset: Some(u64::MAX), ..self.options() };
+            match table.write().batch(row.clone()).options(options).commit().await {
+                Ok(_) => return Ok(partition),
+                Err(error) if error.kind() == ErrorKind::OffsetMismatch || is_gone(&error) => {}
+                Err(error) => return Err(self.about(partition, error)),
+            }
+        }
+        Ok(current)
     }
 
     fn options(&self) -> AppendOptions {

@@ -68,6 +68,7 @@ impl Schedule {
         let tables = stream::iter(0..self.partitions().await?).map(find).buffered(CONCURRENCY);
         let tables = tables.try_collect().await?;
         let scan = self.client.topics().scan(&self.log).from_key(from_id).max_rows(max_rows);
-        scan.consistency(Consistency::linearizable()).merge(tables).await
+        // A replacement deletes the old record after it has written the new one.
+        scan.consistency(Consistency::linearizable()).merge(tables, false).await
     }
 }

@@ -314,7 +314,15 @@ impl Cache {
         if rows.iter().any(|row| may_have_expired(row, header.default_ttl_ms)) {
             return None;
         }
-        Some(FoundMany { rows, header, local: true, unanswered: Vec::new(), newest_deletion: None })
+        Some(FoundMany {
+            rows,
+            header,
+            local: true,
+            unanswered: Vec::new(),
+            newest_deletion: None,
+            deletions: Vec::new(),
+            partition: None,
+        })
     }
 
     /// Returns the greatest age that the rows in memory can have now, if it is known.

@@ -30,6 +30,8 @@ pub(super) struct Part {
     pub looks_up_partitions: bool,
     /// It depends on one log's writer epoch, end or producer sequence.
     pub needs_one_log: bool,
+    /// The partition in which its conditions expect the rows.
+    pub partition: Option<u32>,
 }
 
 /// How parts are sent.

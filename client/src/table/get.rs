@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, ready};
 use quorate_proto::v1::{self as wire, ReadHeader};
 
-use super::{Row, Table};
+use super::{Row, RowVersion, Table};
 use crate::{
     bookmark::Bookmark,
     call::Call,
@@ -34,6 +34,8 @@ pub struct Found {
     pub local: bool,
     /// The partitions of a topic that could not be searched. They may have newer rows.
     pub unanswered: Vec<u32>,
+    /// The row's version, for [`Write::if_version`](super::Write::if_version).
+    pub version: Option<RowVersion>,
 }
 
 /// The result of [`Table::get_many`].
@@ -50,6 +52,10 @@ pub struct FoundMany {
     pub unanswered: Vec<u32>,
     /// The offset of the newest deletion that one partition remembers of the keys without a row.
     pub(crate) newest_deletion: Option<u64>,
+    /// Those that also count for a topic's other partitions.
+    pub(crate) deletions: Vec<wire::KeyDeletion>,
+    /// The partition of the first row, unless that is 0.
+    pub(crate) partition: Option<u32>,
 }
 
 impl Found {
@@ -91,10 +97,18 @@ impl FoundMany {
         Bookmark::from(&self.header)
     }
 
+    /// Returns the version of the first row.
+    #[must_use]
+    pub fn first_version(&self) -> Option<RowVersion> {
+        let (incarnation, partition) = (self.header.incarnation, self.partition);
+        Some(RowVersion { incarnation, offset: self.rows.first()?.offset, partition })
+    }
+
     /// The answer to a request for one key.
     pub(super) fn into_one(mut self) -> Found {
+        let version = self.first_version();
         let row = self.rows.pop();
-        Found { row, header: self.header, local: self.local, unanswered: self.unanswered }
+        Found { row, header: self.header, local: self.local, unanswered: self.unanswered, version }
     }
 }
 
@@ -209,6 +223,8 @@ impl Table {
                             local: false,
                             unanswered: Vec::new(),
                             newest_deletion: answer.newest_deletion,
+                            deletions: answer.deletions,
+                            partition: None,
                         });
                     }
                     Err(error) => reading.refused(error).await?,

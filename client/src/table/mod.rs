@@ -47,6 +47,7 @@ mod prefix;
 mod route;
 mod row;
 mod scan;
+mod version;
 mod write;
 mod writers;
 
@@ -60,6 +61,7 @@ pub use prefix::DeletedRows;
 pub use quorate_proto::v1::{RowBatch, TableInfo};
 pub use row::{KeyFilter, Row};
 pub use scan::{Scan, Scanner};
+pub use version::{InvalidVersion, RowVersion};
 pub use write::{Committed, Expect, Write};
 pub(crate) use writers::Writers;
 

@@ -172,6 +172,11 @@ impl Client {
             }
             route.unanswered.extend(other.unanswered);
         }
+        if part.partition.is_some_and(|index| route.logs != [topic.log_name(index)]) {
+            let why =
+                "the key's row is no longer in the partition of this version; nothing was written";
+            return Err(Error::of(ErrorKind::KeyMismatch, why));
+        }
         route.unanswered.sort_unstable();
         route.unanswered.dedup();
         Ok(Some(route))

@@ -15,7 +15,7 @@ pub struct Row {
     pub value: Bytes,
     /// The record's headers.
     pub headers: Vec<(String, Bytes)>,
-    /// The record's offset, which is also the row's version: see [`Expect`](super::Expect).
+    /// The record's offset in its partition. For a conditional write, use the row's [version](super::RowVersion).
     pub offset: u64,
     /// The leader's time for the record, in milliseconds since the Unix epoch.
     pub timestamp_ms: u64,

@@ -54,6 +54,12 @@ impl Table {
 }
 
 impl Scan {
+    /// Reads the deletions that also count for a topic's other partitions, instead of rows.
+    pub(crate) fn deletions(mut self) -> Self {
+        self.request.deletions = true;
+        self
+    }
+
     /// Reads only keys that start with `prefix`.
     pub fn prefix(mut self, prefix: impl Into<Bytes>) -> Self {
         self.request.prefix = prefix.into();

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use quorate_proto::v1 as wire;
 
 use super::{
-    Table,
+    RowVersion, Table,
     commit::{Part, Step},
     expiry::ttl_ms,
 };
@@ -58,6 +58,8 @@ pub struct Write {
     /// Instead of `records`.
     batch: Option<Batch>,
     keys: Vec<wire::KeyCondition>,
+    /// One of those that the conditions name. All are of the same log.
+    version: Option<RowVersion>,
     options: AppendOptions,
     /// For the puts that follow.
     ttl_ms: Option<u64>,
@@ -163,6 +165,7 @@ impl Write {
             records: Ok(BatchBuilder::new()),
             batch: None,
             keys: Vec::new(),
+            version: None,
             options: AppendOptions::default(),
             ttl_ms: None,
             awaits_put: false,
@@ -240,7 +243,20 @@ impl Write {
         self
     }
 
-    /// Short for [`Self::expect`] with [`Expect::Offset`].
+    /// Requires that the row of `key` has this version, so it has not changed since it was read. The write fails with
+    /// [`LogRecreated`](crate::ErrorKind::LogRecreated) if the version is of an earlier table, and otherwise with
+    /// [`KeyMismatch`](crate::ErrorKind::KeyMismatch).
+    pub fn if_version(mut self, key: impl Into<Bytes>, version: RowVersion) -> Self {
+        let log_of = |version: RowVersion| (version.incarnation, version.partition.unwrap_or(0));
+        if self.version.replace(version).is_some_and(|other| log_of(other) != log_of(version)) {
+            let why = "the versions in one write must be of one partition; nothing was written";
+            self.records = Err(Error::invalid(why));
+        }
+        self.expect(key, Expect::Offset(version.offset))
+    }
+
+    /// Short for [`Self::expect`] with [`Expect::Offset`]. Prefer [`Self::if_version`]: an offset can also match a row
+    /// of a later table with the same name.
     pub fn if_offset(self, key: impl Into<Bytes>, offset: u64) -> Self {
         self.expect(key, Expect::Offset(offset))
     }
@@ -326,8 +342,17 @@ impl Write {
     }
 
     pub(super) fn into_part(self) -> Result<Part> {
-        let Self { target, records, batch, keys, mut options, awaits_put, idempotency_key, .. } =
-            self;
+        let Self {
+            target,
+            records,
+            batch,
+            keys,
+            mut options,
+            awaits_put,
+            idempotency_key,
+            version,
+            ..
+        } = self;
         if awaits_put {
             return Err(Error::invalid(
                 "no put follows the time to live; set it before the puts that it is for",
@@ -341,6 +366,17 @@ impl Write {
             (records, Some(batch)) if records.is_empty() => batch,
             _ => return Err(Error::invalid("a write with a batch can't have other records")),
         };
+        if let Some(version) = version
+            && options
+                .incarnation
+                .replace(version.incarnation)
+                .is_some_and(|it| it != version.incarnation)
+        {
+            return Err(Error::invalid(
+                "the row's version and the incarnation name different tables",
+            ));
+        }
+        let partition = version.map(|version| version.partition.unwrap_or(0));
         let needs_one_log = options.expected_offset.is_some()
             || options.writer_epoch.is_some()
             || options.producer.is_some();
@@ -352,6 +388,7 @@ impl Write {
                 session: None,
                 looks_up_partitions: false,
                 needs_one_log,
+                partition,
             },
             Target::Table(table) => {
                 conditions.table = true;
@@ -361,6 +398,7 @@ impl Write {
                     session: table.session.filter(|_| batch.record_count() > 0),
                     looks_up_partitions: table.looks_up_partitions,
                     needs_one_log,
+                    partition,
                     wire: batch.into_part(&table.name, conditions),
                 }
             }

@@ -47,7 +47,8 @@ pub struct Tail {
     offsets_only: bool,
     shared: bool,
     accepts_proofs: bool,
-    compacted: bool,
+    /// `None`: if the log is a partition of a compacted topic.
+    compacted: Option<bool>,
 }
 
 impl Client {
@@ -85,7 +86,7 @@ impl Client {
             offsets_only: false,
             shared: false,
             accepts_proofs: false,
-            compacted: false,
+            compacted: None,
         }
     }
 }
@@ -110,9 +111,16 @@ impl Tail {
     }
 
     /// Also returns the records that compaction has kept below the start of a table's log, if the tail starts there or
-    /// falls behind. Their offsets have gaps. It can't be combined with a [filter](Self::filter).
+    /// falls behind. Their offsets have gaps. It can't be combined with a [filter](Self::filter), and is otherwise the
+    /// default for a compacted topic.
     pub fn compacted(mut self) -> Self {
-        self.compacted = true;
+        self.compacted = Some(true);
+        self
+    }
+
+    /// Leaves out a topic's compacted records, so that the offsets have no gaps.
+    pub fn uncompacted(mut self) -> Self {
+        self.compacted = Some(false);
         self
     }
 
@@ -242,8 +250,10 @@ impl Tail {
                 offsets_only: self.offsets_only,
                 packings: packings(self.keep_kafka_batches),
                 accepts_proofs: self.accepts_proofs,
-                compacted: self.compacted,
+                compacted: self.compacted == Some(true),
             };
+            let may_add_compacted =
+                self.compacted.is_none() && request.filter.is_none() && !request.offsets_only;
             let mut reading = Reading::new(self.session.as_ref(), &self.log, &self.consistency);
             let (feed, header, first) = loop {
                 let required = reading.required();
@@ -252,7 +262,17 @@ impl Tail {
                 let ask = StreamRequest::Tail { request: asked, shared: self.shared };
                 let client = &self.client;
                 let log = &self.log;
-                match Feed::open(client, log, required, &ask, idle, self.resume_timeout).await {
+                let opened =
+                    Feed::open(client, log, required, &ask, idle, self.resume_timeout).await;
+                let compacts = match &opened {
+                    Ok((_, header, _)) => header.compacts,
+                    Err(error) => error.is_about_compacted(),
+                };
+                if compacts && may_add_compacted && !request.compacted {
+                    request.compacted = true;
+                    continue;
+                }
+                match opened {
                     Ok(began) => break began,
                     Err(error) => match (self.start, error.first_left(self.on_trimmed)) {
                         (Start::Offset(offset), Some(first)) => {
@@ -267,11 +287,10 @@ impl Tail {
             };
             reading.answered(&header);
             self.client.check_whole(&self.log, &header)?;
-            if header.skips_compacted {
-                self.client.note(&self.log, "tail", crate::NoticeKind::SkipsCompacted);
-            }
-            let start = self.start.resolve(&readable(&header, self.compacted), header.next_offset);
-            let progress = ReadProgress::new(start, self.verify).compacted(self.compacted, &header);
+            let start =
+                self.start.resolve(&readable(&header, request.compacted), header.next_offset);
+            let progress =
+                ReadProgress::new(start, self.verify).compacted(request.compacted, &header);
             let mut tailer = Tailer {
                 header_since: feed.came_after(),
                 feed,

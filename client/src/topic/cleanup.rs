@@ -2,29 +2,40 @@
 
 use quorate_proto::v1::{self as wire, Cleanup, CleanupPolicy};
 
-use super::{Topic, limits::Limits, settings::MIN_COMPACTION_LAG_MS};
+use super::{Pending, Topic, Topics, limits::Limits, settings::MIN_COMPACTION_LAG_MS};
 use crate::{
-    Attributes, Client, CreatedLog, Error, LimitKind, LogInfo, LogOptions, Retention,
-    RetentionChange, RetentionPolicy, retention::unset_to_wire, table::TableLimits,
+    Attributes, Client, Error, LimitKind, LogInfo, Retention, RetentionChange, RetentionPolicy,
+    attributes, retention::unset_to_wire, table::TableLimits,
 };
 
-/// Creates a log with the topic's limits, unless one of its kind has the name.
-pub(super) async fn create(
-    client: &Client,
-    topic: &Topic,
-    name: &str,
-    attributes: &Attributes,
-) -> Result<CreatedLog, Error> {
-    let options = LogOptions { if_absent: true, ..LogOptions::default() };
-    let Limits { retention, table, cleanup } = Limits::wanted(topic, &topic.log);
-    let default_ttl_ms = topic.log.table.and_then(|table| table.limits?.default_ttl_ms);
-    let table =
-        table.map(|limits| wire::TableLimits { cleanup, default_ttl_ms, ..limits.to_wire() });
-    client.create(name, &options, retention.as_ref(), table, attributes).await
+impl Topic {
+    /// For nodes: the request that creates a log with the topic's limits, unless one of its kind has the name.
+    #[doc(hidden)]
+    pub fn creation_of(&self, name: String, attributes: &Attributes) -> wire::CreateLogRequest {
+        let Limits { retention, table, cleanup } = Limits::wanted(self, &self.log);
+        let default_ttl_ms = self.log.table.and_then(|table| table.limits?.default_ttl_ms);
+        let table =
+            table.map(|limits| wire::TableLimits { cleanup, default_ttl_ms, ..limits.to_wire() });
+        wire::CreateLogRequest {
+            name,
+            if_absent: true,
+            read_level: self.log.read_level,
+            retention: retention.map(|policy| policy.to_wire()),
+            table,
+            attributes: attributes::to_wire(attributes),
+        }
+    }
 }
 
-/// Changes a log's limits.
-pub(super) async fn limit(client: &Client, topic: &Topic, log: &LogInfo) -> Result<(), Error> {
+impl Topics {
+    /// For nodes: gives a partition the limits that follow from its topic's settings.
+    #[doc(hidden)]
+    pub fn limit<'a>(&'a self, topic: &'a Topic, log: &'a LogInfo) -> Pending<'a, ()> {
+        Box::pin(async move { Ok(limit(&self.client, topic, log).await?) })
+    }
+}
+
+async fn limit(client: &Client, topic: &Topic, log: &LogInfo) -> Result<(), Error> {
     let has = Limits::of(log);
     let wanted = Limits::wanted(topic, log);
     // A policy makes such a table keep its replaced rows, as those of all other topics do.

@@ -1,12 +1,11 @@
-//! Changing a topic's settings.
+//! Changes of a topic's settings, and the settings that result from them.
+
+use quorate_proto::v1::{self as wire, setting_edit};
 
 use super::{
-    Defaults, Difference, Pending, Topic, TopicError, Topics,
-    apply::{Cause, apply},
+    Defaults, Topic, TopicError,
     limits::{self, Limits},
-    logs,
-    permission::Action,
-    settings::{DEFINITIONS, LIMITS, POLICY, invalid},
+    settings::{DEFINITIONS, LIMITS, POLICY, RETENTION_BYTES, RETENTION_MS, invalid},
 };
 
 /// What is done to one setting.
@@ -41,9 +40,44 @@ pub struct Change {
     pub edits: Vec<Edit>,
 }
 
+impl From<wire::SettingsChange> for Change {
+    fn from(change: wire::SettingsChange) -> Self {
+        let edit = |wire::SettingEdit { name, operation }| {
+            let operation = match operation {
+                Some(setting_edit::Operation::Set(value)) => Operation::Set(value),
+                Some(setting_edit::Operation::Append(items)) => Operation::Append(items),
+                Some(setting_edit::Operation::Subtract(items)) => Operation::Subtract(items),
+                None => Operation::Reset,
+            };
+            Edit { name, operation }
+        };
+        Self { replaces: change.replaces, edits: change.edits.into_iter().map(edit).collect() }
+    }
+}
+
 impl Change {
+    pub(super) fn to_wire(&self, defaults: Option<&Defaults>) -> wire::SettingsChange {
+        let edit = |Edit { name, operation }| {
+            let operation = match operation {
+                Operation::Set(value) => Some(setting_edit::Operation::Set(value)),
+                Operation::Append(items) => Some(setting_edit::Operation::Append(items)),
+                Operation::Subtract(items) => Some(setting_edit::Operation::Subtract(items)),
+                Operation::Reset => None,
+            };
+            wire::SettingEdit { name, operation }
+        };
+        wire::SettingsChange {
+            edits: self.edits.iter().cloned().map(edit).collect(),
+            replaces: self.replaces,
+            defaults: defaults.map(Defaults::to_wire),
+        }
+    }
+
     /// The topic after the change. With `defaults`, the settings that it resets follow them.
-    pub(super) fn applied_to(
+    ///
+    /// # Errors
+    /// [`TopicError::InvalidSetting`]
+    pub fn applied_to(
         &self,
         topic: &Topic,
         defaults: Option<&Defaults>,
@@ -78,8 +112,37 @@ impl Change {
     }
 }
 
+/// For nodes.
+#[doc(hidden)]
+impl Topic {
+    /// Declares the values that these settings have in partition 0, so that they stop following the defaults.
+    pub fn declare(&mut self, settings: &[&'static str]) {
+        let real = self.stated_settings();
+        for setting in settings {
+            self.disinherit(setting);
+            self.settings.put(setting, Some(real.value(setting)));
+        }
+    }
+
+    /// The same topic with the current values of the defaults that it follows.
+    pub fn following(&self, defaults: &Defaults) -> Result<Self, TopicError> {
+        settle(self, self.caught_up(defaults))
+    }
+
+    /// Whether its settings delete nothing that its `log` still keeps.
+    pub fn keeps_more(&self) -> bool {
+        let real = limits::in_effect(self);
+        // Every negative value is no limit, and becomes the greatest here.
+        let limit = |value: i64| value.max(-1).cast_unsigned();
+        let is_raised = |name: &str| limit(self.settings.number(name)) >= limit(real.number(name));
+        real.value(POLICY) == self.settings.value(POLICY)
+            && is_raised(RETENTION_MS)
+            && is_raised(RETENTION_BYTES)
+    }
+}
+
 /// Checks the new settings in `changed`, and notes whether they have to be applied to the logs.
-pub(super) fn settle(topic: &Topic, mut changed: Topic) -> Result<Topic, TopicError> {
+fn settle(topic: &Topic, mut changed: Topic) -> Result<Topic, TopicError> {
     if topic.is_foreign_table() {
         if changed.settings.given(POLICY).is_some_and(|policy| policy != "compact") {
             return Err(invalid(format!(
@@ -94,130 +157,6 @@ pub(super) fn settle(topic: &Topic, mut changed: Topic) -> Result<Topic, TopicEr
     changed.applying |= changed.awaits_policy()
         || Limits::wanted(&changed, &topic.log) != Limits::wanted(topic, &topic.log);
     Ok(changed)
-}
-
-impl Topics {
-    /// Changes a topic's settings on all partitions, and finishes an interrupted change. A lost
-    /// partition is left out, and [`Topic::applying`] then stays set.
-    ///
-    /// # Errors
-    /// [`TopicError::Unknown`] or [`TopicError::InvalidSetting`], which change nothing. The latter
-    /// is also the answer if the change would give all partitions a retention that it doesn't name,
-    /// and in which they [differ](Self::differences). After any other error, repeat the call.
-    pub fn configure<'a>(&'a self, name: &'a str, change: &'a Change) -> Pending<'a, ()> {
-        self.change(name, change, None)
-    }
-
-    /// Like [`Self::configure`], but the settings that the change resets follow the cluster's defaults from then on.
-    ///
-    /// # Errors
-    /// The same as [`Self::configure`].
-    pub fn configure_inheriting<'a>(
-        &'a self,
-        name: &'a str,
-        change: &'a Change,
-        defaults: &'a Defaults,
-    ) -> Pending<'a, ()> {
-        self.change(name, change, Some(defaults))
-    }
-
-    /// Declares the values that these settings have in partition 0, so that they stop following the cluster's defaults.
-    /// Nodes call it when a log's limit is changed.
-    ///
-    /// # Errors
-    /// [`TopicError::Unknown`], or a step has failed. The call may be repeated.
-    pub fn declare<'a>(&'a self, name: &'a str, settings: &'a [&'static str]) -> Pending<'a, ()> {
-        Box::pin(async move {
-            if settings.is_empty() {
-                return Ok(());
-            }
-            loop {
-                let mut topic = logs::find(&self.client, name).await?;
-                let real = topic.stated_settings();
-                for setting in settings {
-                    topic.disinherit(setting);
-                    topic.settings.put(setting, Some(real.value(setting)));
-                }
-                if logs::store(&self.client, &topic).await?.is_some() {
-                    return Ok(());
-                }
-            }
-        })
-    }
-
-    /// Changes the topic's [declared replication factor](Topic::replicas).
-    ///
-    /// # Errors
-    /// [`TopicError::Unknown`], or a step has failed. The call may be repeated.
-    pub fn declare_replicas<'a>(&'a self, name: &'a str, replicas: u32) -> Pending<'a, ()> {
-        Box::pin(async move {
-            loop {
-                let topic = logs::find(&self.client, name).await?.with_replicas(Some(replicas));
-                if self.dry_run {
-                    return Ok(self.check(Action::Configure, name, 0).await?);
-                }
-                if logs::store(&self.client, &topic).await?.is_some() {
-                    return Ok(());
-                }
-            }
-        })
-    }
-
-    fn change<'a>(
-        &'a self,
-        name: &'a str,
-        change: &'a Change,
-        defaults: Option<&'a Defaults>,
-    ) -> Pending<'a, ()> {
-        Box::pin(async move {
-            loop {
-                let topic = logs::find(&self.client, name).await?;
-                let changed = change.applied_to(&topic, defaults)?;
-                if changed.applying {
-                    self.check(Action::Configure, name, changed.partitions - 1).await?;
-                    if let Some(difference) = self.unnamed_difference(&topic, change).await {
-                        if self.has_changed(&topic).await? {
-                            continue;
-                        }
-                        return Err(spreads(name, &difference));
-                    }
-                }
-                if self.dry_run {
-                    return Ok(self.check(Action::Configure, name, 0).await?);
-                }
-                if let Some(stored) = logs::store(&self.client, &changed).await? {
-                    if changed.applying {
-                        apply(self, stored, Cause::Request).await?;
-                    }
-                    self.save_settings(&changed).await;
-                    return Ok(());
-                }
-            }
-        })
-    }
-
-    /// Whether another change has begun since the topic was read.
-    pub(super) async fn has_changed(&self, topic: &Topic) -> Result<bool, TopicError> {
-        Ok(logs::find(&self.client, topic.name()).await?.log.attributes != topic.log.attributes)
-    }
-
-    /// A retention of partition 0 that the change would give to other partitions without naming it.
-    async fn unnamed_difference(&self, topic: &Topic, change: &Change) -> Option<Difference> {
-        // During an interrupted change, the partitions differ for that reason.
-        if topic.applying || topic.partitions == 1 {
-            return None;
-        }
-        let is_named = |setting| change.edits.iter().any(|edit| edit.name == setting);
-        self.differences(topic).await.into_iter().find(|difference| !is_named(difference.setting))
-    }
-}
-
-fn spreads(name: &str, difference: &Difference) -> TopicError {
-    invalid(format!(
-        "in the topic {name:?}, {difference}. This change gives all partitions the same retention, so \
-         set {} in it too (-1 is no limit); nothing was changed",
-        difference.setting
-    ))
 }
 
 #[cfg(test)]

@@ -5,7 +5,10 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::BoxFuture;
-use quorate_proto::reserved::{BROKERS_LOG, DEFAULT_ATTRIBUTE_PREFIX};
+use quorate_proto::{
+    reserved::{BROKERS_LOG, DEFAULT_ATTRIBUTE_PREFIX},
+    v1::TopicDefaults,
+};
 
 use super::{
     Change, Edit, MAX_PARTITIONS, Operation, Pending, Settings, TopicError, Topics, logs,
@@ -181,6 +184,19 @@ impl Defaults {
     #[must_use]
     pub fn name_for(setting: &str) -> Option<&'static str> {
         FOR_TOPICS.iter().find(|(_, of_topic)| *of_topic == setting).map(|(name, _)| *name)
+    }
+
+    /// Checks defaults that have arrived in a message.
+    ///
+    /// # Errors
+    /// [`TopicError::InvalidSetting`]
+    pub fn from_wire(defaults: &TopicDefaults) -> Result<Self, TopicError> {
+        let for_topics = Settings::from_wire(&defaults.settings)?;
+        Ok(Self { own: BTreeMap::new(), for_topics, id: defaults.id.clone() })
+    }
+
+    pub(super) fn to_wire(&self) -> TopicDefaults {
+        TopicDefaults { id: self.id.clone(), settings: self.for_topics.to_wire() }
     }
 
     pub(super) fn id(&self) -> &str {

@@ -2,8 +2,7 @@
 
 use quorate_proto::topics::{
     APPLYING, COMPACTS, CREATED, CREATING, DELETING, ID, MAX_NAME_BYTES, MAX_PARTITIONS, Mark,
-    PARTITION_OF, PARTITIONS, REPLICAS, SETTING, attribute, is_topic_name, log_name,
-    partition_count,
+    PARTITIONS, REPLICAS, SETTING, attribute, is_topic_name, log_name, partition_count,
 };
 use uuid::Uuid;
 
@@ -58,11 +57,6 @@ pub(super) fn partition_of(topic: &str, log: &LogInfo) -> Option<Uuid> {
     Mark::of(log).filter(|mark| mark.topic == topic)?.id.parse().ok()
 }
 
-/// The attributes of a partition of the topic with this id.
-pub(super) fn mark(id: Uuid) -> Attributes {
-    Attributes::from([(PARTITION_OF.to_owned(), id.to_string())])
-}
-
 /// The settings in the attributes of a topic's first log. A table that another program created is
 /// compacted, whatever they say.
 pub(super) fn stored_settings(log: &LogInfo) -> Settings {
@@ -91,7 +85,7 @@ pub struct Topic {
     /// The number of partitions.
     pub partitions: u32,
     /// The partitions below this index are known to have been created.
-    pub(super) created: u32,
+    pub created: u32,
     /// Its creation or growth is under way, or was interrupted.
     pub creating: bool,
     /// Its deletion has begun.
@@ -99,7 +93,7 @@ pub struct Topic {
     /// Some partitions may not have the limits that the settings ask for yet.
     pub applying: bool,
     /// The settings decide how the logs of its tables are trimmed.
-    pub(super) compacts: bool,
+    pub compacts: bool,
     /// What the topic is meant to have, whether declared or [inherited](Self::inherits). Unless a change is being
     /// applied, that is the log's own retention.
     pub settings: Settings,
@@ -145,7 +139,7 @@ impl Topic {
         let partitions = partition_count(&log).filter(|count| *count == 1 || id.is_some());
         let partitions = partitions.ok_or_else(|| {
             TopicError::Damaged(format!(
-                "the attributes {ID} and {PARTITIONS} of the log {:?} are invalid; correct them",
+                "the attributes {ID} and {PARTITIONS} of the log {:?} are invalid; remove them, or delete the log",
                 log.name
             ))
         })?;
@@ -205,6 +199,11 @@ impl Topic {
         limits::in_effect(self)
     }
 
+    /// The settings in its attributes, whatever limits the first log has.
+    pub fn stored_settings(&self) -> Settings {
+        stored_settings(&self.log)
+    }
+
     /// The same settings with their [real](Settings::real) values.
     pub fn settings_in_effect(&self) -> Settings {
         self.stated_settings().real()
@@ -244,20 +243,23 @@ impl Topic {
     }
 
     /// The attributes that the first log needs in order to describe this topic. Those of other programs stay.
-    pub(super) fn attributes(&self) -> Attributes {
+    pub fn attributes(&self) -> Attributes {
         let (mut attributes, _) = attributes_of(&self.log);
         attributes.retain(|name, _| !name.starts_with(SETTING));
-        let flag = |is_set: bool| is_set.then(|| "true".to_owned());
+        // Nodes keep more than "true" in some flags.
+        let flag = |name, is_set: bool| {
+            (name, is_set.then(|| attribute(&self.log, name).unwrap_or("true").to_owned()))
+        };
         for (name, value) in [
             (ID, self.id.map(|id| id.to_string())),
             (PARTITIONS, Some(self.partitions.to_string())),
             (CREATED, (self.created > 1).then(|| self.created.to_string())),
             (REPLICAS, self.replicas.map(|count| count.to_string())),
-            (CREATING, flag(self.creating)),
-            (DELETING, flag(self.deleting)),
-            (APPLYING, flag(self.applying)),
+            flag(CREATING, self.creating),
+            flag(DELETING, self.deleting),
+            flag(APPLYING, self.applying),
             // In stored topics, a table that only deletes lacks this flag.
-            (COMPACTS, flag(self.compacts && (self.applying || self.settings.compacts()))),
+            flag(COMPACTS, self.compacts && (self.applying || self.settings.compacts())),
         ] {
             match value {
                 Some(value) => attributes.insert(name.to_owned(), value),
@@ -276,6 +278,10 @@ pub(super) mod tests {
     use quorate_proto::v1 as wire;
 
     use super::*;
+
+    fn mark(id: Uuid) -> Attributes {
+        Attributes::from([(quorate_proto::topics::PARTITION_OF.to_owned(), id.to_string())])
+    }
 
     pub fn log_with(name: &str, attributes: Attributes) -> LogInfo {
         let entries = attributes.into_iter().map(|(name, value)| wire::Attribute { name, value });

@@ -34,7 +34,8 @@ pub struct Difference {
 
 impl Difference {
     /// Without the partitions that already have the value in `wanted`. `None`: no other one differs.
-    pub(super) fn apart_from(mut self, wanted: &Settings) -> Option<Self> {
+    #[must_use]
+    pub fn apart_from(mut self, wanted: &Settings) -> Option<Self> {
         let wanted = value(wanted, self.setting);
         self.others.retain(|(_, own)| *own != wanted);
         (!self.others.is_empty()).then_some(self)
@@ -98,7 +99,7 @@ impl Topics {
     }
 
     /// Like [`Self::differences`], but a partition that is down counts as a remaining replica knows it.
-    pub(super) async fn last_known_differences(&self, topic: &Topic) -> Vec<Difference> {
+    pub async fn last_known_differences(&self, topic: &Topic) -> Vec<Difference> {
         let quick = &self.client.with_timeout(TIMEOUT.min(self.client.timeout()));
         let recall = |index| async move {
             let log = match quick.topics().inspect(topic, index).await {

@@ -1,13 +1,14 @@
 //! Why a call about a topic failed.
 
+use quorate_proto::topics::{log_name, split_name};
+
 use crate::{Effect, Error, ErrorKind, ErrorReason};
 
 /// Why a call about a topic failed.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TopicError {
-    /// One step failed. Its effect is that of the step: earlier steps of a change stay in effect,
-    /// and repeating the call finishes the change.
+    /// A call has failed. If its effect is unknown, the change has either not begun, or the cluster finishes it.
     #[error(transparent)]
     Cluster(#[from] Error),
     /// There is no such topic, or it has fewer partitions.
@@ -65,6 +66,23 @@ impl TopicError {
         matches!(self, Self::Cluster(error) if error.kind() == ErrorKind::NotAllowed)
     }
 
+    /// A node's answer to a change of a topic.
+    pub(super) fn of_answer(error: Error) -> Self {
+        let message = error.message().to_owned();
+        match error.reason() {
+            Some(ErrorReason::UnknownTopic) => Self::Unknown(message),
+            Some(ErrorReason::PartitionCount) => Self::InvalidCount(message),
+            Some(ErrorReason::TopicSetting) => Self::InvalidSetting(message),
+            Some(ErrorReason::TopicBlocked) => Self::Blocked(message),
+            Some(ErrorReason::LostPartition(log)) => {
+                let (topic, partition) = split_name(log).unwrap_or((log, 0));
+                Self::Lost { topic: topic.to_owned(), partition }
+            }
+            _ if error.kind() == ErrorKind::LogExists => Self::Exists(message),
+            _ => Self::Cluster(error),
+        }
+    }
+
     /// The same failure as an [`Error`].
     #[must_use]
     pub fn into_error(self) -> Error {
@@ -79,9 +97,11 @@ impl TopicError {
             | TopicError::Blocked(_)
             | TopicError::Damaged(_) => ErrorKind::Invalid,
         };
-        let reason = match self {
+        let reason = match &self {
             TopicError::Unknown(_) => Some(ErrorReason::UnknownTopic),
-            TopicError::Lost { .. } => Some(ErrorReason::LostPartition),
+            TopicError::Lost { topic, partition } => {
+                Some(ErrorReason::LostPartition(log_name(topic, *partition)))
+            }
             _ => None,
         };
         Error::of(kind, self.to_string()).with_effect(Effect::None).with_reason(reason)

@@ -7,12 +7,14 @@ use uuid::Uuid;
 
 use super::{
     Pending, Topic, TopicError, Topics, check_index, definition::partition_of, log_name, logs,
-    missing::Examined,
 };
 use crate::{LogInfo, runtime};
 
-/// How long a lookup helps to finish a creation. It must not wait for a group that is down.
+/// How long a lookup waits for a creation or growth to finish. It must not wait for a group that is down.
 const FINISH_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How often a call asks whether the node has created a partition.
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// A partition, from [`Topics::partitions`].
 #[derive(Clone, Debug)]
@@ -32,27 +34,26 @@ impl Topics {
         Box::pin(logs::find_any(&self.client, name))
     }
 
-    /// Returns a topic in order to use it. If its creation was interrupted, this continues it, as
-    /// far as the caller is allowed to. The answer is linearizable.
+    /// Returns a topic in order to use it. If partitions are being created, it waits up to a second for them. The
+    /// answer is linearizable.
     ///
     /// # Errors
     /// [`TopicError::Unknown`], and those of [`Self::lookup`].
     pub fn find<'a>(&'a self, name: &'a str) -> Pending<'a, Topic> {
         Box::pin(async move {
-            let topic = logs::find(&self.client, name).await?;
-            if topic.creating && !topic.is_copy() && !self.dry_run {
+            let began = runtime::now();
+            loop {
+                let topic = logs::find(&self.client, name).await?;
                 // A partition that stays missing reports its own error when it is used.
-                if let Some(Err(error)) =
-                    runtime::timeout(FINISH_TIMEOUT, self.finish(&topic)).await
-                {
-                    tracing::debug!(topic = name, %error, "the topic's creation stays unfinished");
+                if !topic.creating || topic.is_copy() || began.elapsed() >= FINISH_TIMEOUT {
+                    return Ok(topic);
                 }
+                runtime::sleep(CHECK_EVERY).await;
             }
-            Ok(topic)
         })
     }
 
-    /// Returns a partition's log. It is created only if the topic's creation has yet to reach it.
+    /// Returns a partition's log. If the node is creating it, this waits for up to half the client's timeout.
     ///
     /// # Errors
     /// [`TopicError::Lost`], [`TopicError::NotReady`], [`TopicError::Blocked`] or
@@ -81,10 +82,15 @@ impl Topics {
         index: u32,
     ) -> Pending<'a, LogInfo> {
         Box::pin(async move {
-            match self.locate(name, Some(id), index).await? {
-                Examined::Exists(log) => Ok(*log),
-                Examined::Due(_) if self.dry_run => Err(not_created(name, index)),
-                Examined::Due(topic) => logs::create_partition(&self.client, &topic, index).await,
+            let began = runtime::now();
+            loop {
+                match self.locate(name, Some(id), index).await? {
+                    Some(log) => return Ok(log),
+                    None if began.elapsed() >= self.client.timeout() / 2 => {
+                        return Err(not_created(name, index));
+                    }
+                    None => runtime::sleep(CHECK_EVERY).await,
+                }
             }
         })
     }
@@ -96,16 +102,17 @@ impl Topics {
         }))
     }
 
-    /// A partition's log, without creating it.
-    pub(super) fn inspect<'a>(&'a self, topic: &'a Topic, index: u32) -> Pending<'a, LogInfo> {
+    /// Like [`Self::partition`], without waiting for its creation. Partition 0 is as `topic` has it.
+    ///
+    /// # Errors
+    /// The same as [`Self::partition`].
+    pub fn inspect<'a>(&'a self, topic: &'a Topic, index: u32) -> Pending<'a, LogInfo> {
         Box::pin(async move {
             if index == 0 {
                 return Ok(topic.log.clone());
             }
-            match self.locate(topic.name(), topic.id, index).await? {
-                Examined::Exists(log) => Ok(*log),
-                Examined::Due(_) => Err(not_created(topic.name(), index)),
-            }
+            let found = self.locate(topic.name(), topic.id, index).await?;
+            found.ok_or_else(|| not_created(topic.name(), index))
         })
     }
 
@@ -114,11 +121,9 @@ impl Topics {
         name: &str,
         id: Option<Uuid>,
         index: u32,
-    ) -> Result<Examined, TopicError> {
+    ) -> Result<Option<LogInfo>, TopicError> {
         match logs::describe(&self.client, &log_name(name, index)).await? {
-            Some(log) if id.is_some() && partition_of(name, &log) == id => {
-                Ok(Examined::Exists(Box::new(log)))
-            }
+            Some(log) if id.is_some() && partition_of(name, &log) == id => Ok(Some(log)),
             _ => self.examine(name, id, index).await,
         }
     }
@@ -126,7 +131,7 @@ impl Topics {
 
 fn not_created(name: &str, index: u32) -> TopicError {
     TopicError::NotReady(format!(
-        "partition {index} of {name:?} has not been created yet; if the topic's creation or growth \
-         was interrupted, repeat it"
+        "partition {index} of {name:?} has not been created yet. The cluster creates it when its \
+         group answers; if the topic was restored meanwhile, repeat its creation or growth"
     ))
 }

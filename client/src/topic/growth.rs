@@ -45,13 +45,15 @@ impl Topic {
     }
 
     /// The numbers of partitions that it had during the last day, the latest first.
-    pub(super) fn earlier_counts(&self) -> Vec<u32> {
+    pub(crate) fn earlier_counts(&self) -> Vec<u32> {
         let counts = self.growths(Moment::now().unix_ms()).into_iter().map(|growth| growth.from);
         counts.filter(|count| *count < self.partitions).collect()
     }
 
     /// Adds to its attributes that it grows from so many partitions.
-    pub(super) fn grown_from(mut self, from: u32) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn grown_from(mut self, from: u32) -> Self {
         let at_ms = Moment::now().unix_ms();
         let mut growths = self.growths(at_ms);
         growths.insert(0, Growth { from, at_ms });

@@ -11,7 +11,10 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proto::topics::{INHERITED, INHERITS, INHERITS_FROM, attribute};
+use quorate_proto::{
+    topics::{INHERITED, INHERITS, INHERITS_FROM, attribute},
+    v1::TopicDefaults,
+};
 
 use super::{
     Defaults, Settings, Topic,
@@ -82,6 +85,12 @@ impl Inheritance {
         }
     }
 
+    /// The defaults that a new topic has copied. `None`: it follows none.
+    pub fn source(&self) -> Option<TopicDefaults> {
+        (!self.names.is_empty())
+            .then(|| TopicDefaults { id: self.origin.clone(), settings: self.values.to_wire() })
+    }
+
     fn has_value_of(&self, name: &str, settings: &Settings) -> bool {
         self.values.given(name) == settings.given(name)
     }
@@ -148,7 +157,8 @@ impl Topic {
     }
 
     /// A restore leaves retention off, and only its user may turn that on again.
-    pub(super) fn may_be_adopted(&self) -> bool {
+    #[doc(hidden)]
+    pub fn may_be_adopted(&self) -> bool {
         let is_displaced = |name: &str| !self.inheritance.has_value_of(name, &self.settings);
         let has_had_retention = self.is_table()
             || self.is_retention_off()
@@ -158,7 +168,8 @@ impl Topic {
     }
 
     /// Ties the topic to these defaults. No value changes: a setting with another value stops following.
-    pub(super) fn adopt(&mut self, defaults: &Defaults) {
+    #[doc(hidden)]
+    pub fn adopt(&mut self, defaults: &Defaults) {
         let others: Vec<_> =
             inheritable().filter(|name| !self.inherits(name, Some(defaults))).collect();
         for name in others {

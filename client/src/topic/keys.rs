@@ -4,7 +4,7 @@
 //! partition, or in several, and only the answers of all partitions prove that it has no row.
 //! [`Table`] follows these rules.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, collections::BTreeMap};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
@@ -27,6 +27,8 @@ pub struct Searched {
     pub header: ReadHeader,
     /// The offset of the newest deletion that it remembers of the keys without a row.
     pub(super) newest_deletion: Option<u64>,
+    /// When writers have deleted keys here.
+    deleted_ms: BTreeMap<Bytes, u64>,
 }
 
 /// The result of [`Topics::search`]. The partitions are read at different moments.
@@ -119,15 +121,32 @@ impl KeyChange {
     }
 }
 
-/// Sorts the rows of one key so that the valid one comes first: the newest, and in a tie that of the lowest partition.
-pub(super) fn precedence(row: &Row, partition: u32) -> (Reverse<u64>, u32) {
-    (Reverse(row.timestamp_ms), partition)
+/// Sorts the records of one key so that the valid one comes first: the newest. In a tie, a row comes before a deletion,
+/// and then the lowest partition.
+pub(super) fn precedence(row: &Row, partition: u32) -> (Reverse<u64>, bool, u32) {
+    (Reverse(row.timestamp_ms), row.deleted, partition)
 }
 
 impl Search {
-    /// The rows of a key, the one that was written last first.
+    /// The rows of a key, the one that was written last first. There are none if its newest record is a deletion.
     #[must_use]
     pub fn rows_of(&self, key: &[u8]) -> Vec<Held<'_>> {
+        match self.deleted_in(key) {
+            Some(_) => Vec::new(),
+            None => self.stored_rows_of(key),
+        }
+    }
+
+    /// The partition of the key's newest record, if that is a deletion.
+    fn deleted_in(&self, key: &[u8]) -> Option<u32> {
+        let deletions =
+            self.answers.iter().filter_map(|it| Some((*it.deleted_ms.get(key)?, it.index)));
+        let (deleted_ms, index) = deletions.max()?;
+        let rows = self.stored_rows_of(key);
+        rows.first().is_none_or(|newest| newest.row.timestamp_ms < deleted_ms).then_some(index)
+    }
+
+    fn stored_rows_of(&self, key: &[u8]) -> Vec<Held<'_>> {
         let held = self.answers.iter().filter_map(|partition| {
             Some(Held { row: partition.rows.iter().find(|row| row.key == key)?, partition })
         });
@@ -161,6 +180,8 @@ impl Search {
             local: false,
             unanswered: self.unanswered.iter().map(|left| left.index).collect(),
             newest_deletion: None,
+            deletions: Vec::new(),
+            partition: Some(shown.index).filter(|index| *index > 0),
         })
     }
 
@@ -332,12 +353,16 @@ impl Topics {
         };
         let table = self.partition_table(&name).incarnation(incarnation);
         let found = table.get_many(keys.to_vec(), required).await?;
-        let FoundMany { rows, header, newest_deletion, .. } = found;
-        Ok(Searched { index, rows, header, newest_deletion })
+        let FoundMany { rows, header, newest_deletion, deletions, .. } = found;
+        let deletions = deletions.into_iter();
+        let deleted_ms = deletions
+            .filter_map(|it| Some((keys.get(it.key_index as usize)?.clone(), it.timestamp_ms)))
+            .collect();
+        Ok(Searched { index, rows, header, newest_deletion, deleted_ms })
     }
 
     /// Returns the logs to which a change must be written, in order: all partitions that have a row
-    /// of the key, or else the one of [`Topic::partition_for`]. The newest row comes last, so that
+    /// of the key or its newest deletion, or else the one of [`Topic::partition_for`]. The newest row comes last, so that
     /// an interrupted deletion uncovers no older value.
     ///
     /// # Errors
@@ -407,12 +432,21 @@ impl Topics {
             if let Some(Expect::Offset(offset)) = change.expect {
                 self.check_unambiguous(topic, &search, &change.key, offset).await?;
             }
-            let holders: Vec<u32> =
-                search.rows_of(&change.key).iter().rev().map(|held| held.partition.index).collect();
+            let rows = search.stored_rows_of(&change.key);
+            let mut holders: Vec<u32> =
+                rows.iter().rev().map(|held| held.partition.index).collect();
+            // Only there is the write certain to be later than the deletion, whatever the leaders' clocks say.
+            let deleted_in = search.deleted_in(&change.key);
+            holders.extend(deleted_in);
+            // The partition of the newest record judges a condition. But a deletion has to reach the hidden rows too.
+            let is_absent = change.expect == Some(Expect::Absent);
+            let is_judged_by_last = match deleted_in {
+                Some(_) => change.expect.is_some() && !(is_absent && change.deletes),
+                None => is_absent,
+            };
             let indexes = match holders[..] {
                 [] => self.partition(topic, usual).await.map(|_| vec![usual]),
-                // This partition refuses the write.
-                [.., newest] if change.expect == Some(Expect::Absent) => Ok(vec![newest]),
+                [.., last] if is_judged_by_last => Ok(vec![last]),
                 [_, _, ..] if change.is_conditional() => Err(TopicError::Blocked(format!(
                     "the key has rows in the partitions {holders:?} of {:?}, and a condition holds \
                      for only one; nothing was written. Name the partition, or omit the condition",

@@ -82,7 +82,10 @@ impl Topics {
     }
 
     /// All pages of the logs with this prefix, as one.
-    pub(super) fn logs_below<'a>(&'a self, prefix: &'a str) -> Pending<'a, AvailableLogs> {
+    ///
+    /// # Errors
+    /// The same as [`Self::list`].
+    pub fn logs_below<'a>(&'a self, prefix: &'a str) -> Pending<'a, AvailableLogs> {
         Box::pin(async move {
             let current = Consistency::linearizable();
             let mut logs = Vec::new();

@@ -17,19 +17,18 @@
 //! # }
 //! ```
 //!
-//! Every change is decided by one conditional write to `T`. The other logs follow in steps that
-//! anybody may repeat.
+//! The nodes make and finish every change. They use this module's model of a topic.
 //!
 //! | module | holds |
 //! |---|---|
 //! | `definition`, `error` | what the attributes of a topic's logs mean; why a call fails |
 //! | [`settings`], `limits` | the settings; the retention that they give a log |
-//! | `defaults`, `differences`, `saved` | the cluster's defaults; partitions with another retention; copies of the settings |
+//! | `defaults`, `differences` | the cluster's defaults; partitions with another retention |
 //! | `inheritance`, `follow` | which settings follow the defaults; carrying a change of those to a topic |
 //! | `deviations` | where a setting's effect differs from its value |
-//! | `logs`, `permission` | the steps on single logs; asking what the caller may do |
+//! | `logs`, `cleanup` | the calls on single logs; giving one its limits |
 //! | `find`, `list`, `lag` | reading topics, their partitions and their consumer groups |
-//! | `create`, `configure`, `apply`, `delete` | changing topics |
+//! | `change`, `configure` | the requests that change topics; what a change of settings results in |
 //! | `missing` | whether a missing partition is lost, or has yet to be created |
 //! | `producer`, `append`, `assignment`, `available` | producing by key; the single calls of workers; their lookup |
 //! | `partitioner`, `keys` | where a key is sent; where its rows are |
@@ -38,15 +37,13 @@
 //! | `growth` | the earlier numbers of partitions, for appends that are repeated |
 
 mod append;
-mod apply;
 mod assignment;
 mod available;
+mod change;
 mod cleanup;
 mod configure;
-mod create;
 mod defaults;
 mod definition;
-mod delete;
 mod deviations;
 mod differences;
 mod error;
@@ -61,12 +58,10 @@ mod list;
 mod logs;
 mod missing;
 mod partitioner;
-mod permission;
 mod prefix;
 mod producer;
 mod read;
 mod rewind;
-mod saved;
 mod scan;
 mod scan_pages;
 pub mod settings;
@@ -76,8 +71,8 @@ mod versions;
 
 pub use assignment::{Assignment, Candidate};
 pub(crate) use available::REFRESH_INTERVAL;
+pub use change::Grown;
 pub use configure::{Change, Edit, Operation};
-pub use create::Grown;
 pub use defaults::{Defaults, DescribedDefault};
 pub use definition::{Topic, check_count, check_index, check_name};
 pub use deviations::{Deviation, Durability};
@@ -108,7 +103,6 @@ type Pending<'a, T> = BoxFuture<'a, Result<T, TopicError>>;
 pub struct Topics {
     client: Client,
     dry_run: bool,
-    administrator: bool,
     /// The session that searches and deletions of keys are part of.
     session: Option<Session>,
     writer_epoch: Option<u64>,
@@ -118,13 +112,7 @@ impl Client {
     /// Returns a handle for the cluster's topics. It makes no call.
     #[must_use]
     pub fn topics(&self) -> Topics {
-        Topics {
-            client: self.single_logs(),
-            dry_run: false,
-            administrator: false,
-            session: None,
-            writer_epoch: None,
-        }
+        Topics { client: self.single_logs(), dry_run: false, session: None, writer_epoch: None }
     }
 }
 
@@ -139,12 +127,5 @@ impl Topics {
     #[must_use]
     pub fn dry_run(self, dry_run: bool) -> Self {
         Self { dry_run, ..self }
-    }
-
-    /// With `true`, a change does not begin by asking whether the caller may take all its steps.
-    /// The cluster still authorizes each step.
-    #[must_use]
-    pub fn administrator(self, administrator: bool) -> Self {
-        Self { administrator, ..self }
     }
 }

@@ -5,8 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures::future::BoxFuture;
 
 use super::{
-    Topics,
-    permission::Action,
+    TopicError, Topics,
     start::{WholeTopic, find_bookmark},
 };
 use crate::{
@@ -48,11 +47,8 @@ impl Topics {
     ) -> BoxFuture<'a, Result<Vec<CursorInfo>>> {
         Box::pin(async move {
             refuse_future(to)?;
-            self.check(Action::Configure, name, 0).await?;
+            self.check_configurable(name).await.map_err(TopicError::into_error)?;
             let whole = &self.whole(name, &Consistency::linearizable()).await?;
-            if whole.topic.partitions > 1 {
-                self.check(Action::Configure, name, whole.topic.partitions - 1).await?;
-            }
             let moves = whole.each(|_, log| Box::pin(plan(whole, log, cursor, to))).await?;
             let has_moved = &AtomicBool::new(false);
             let moved = whole.each(|index, log| {

@@ -120,17 +120,29 @@ impl TopicScan {
             let whole = self.topics.whole(&self.name, &self.consistency).await?;
             let table = |log: &LogInfo| whole.client.table(&log.name).incarnation(log.incarnation);
             let tables = whole.logs.iter().map(|log| Some(table(log))).collect();
-            self.merge(tables).await
+            self.merge(tables, whole.logs.len() > 1).await
         })
     }
 
-    /// Merges the rows of these tables, which are given by partition.
-    pub(crate) async fn merge(self, tables: Vec<Option<Table>>) -> Result<TopicScanner> {
+    /// Merges the rows of these tables, which are given by partition. With `heeds_deletions`, a deletion hides the
+    /// older rows of its key in the other tables.
+    pub(crate) async fn merge(
+        self,
+        tables: Vec<Option<Table>>,
+        heeds_deletions: bool,
+    ) -> Result<TopicScanner> {
         let partitions = tables.len() as u32;
+        let mut scans: Vec<_> =
+            tables.iter().map(|it| it.as_ref().map(|it| self.of_table(it))).collect();
+        if heeds_deletions {
+            // A limit of rows would make the pages of deletions tiny.
+            let deletions = |scan: Scan| scan.deletions().max_rows(0);
+            scans.extend(scans.clone().into_iter().map(|scan| scan.map(deletions)));
+        }
+        let sources = scans.len() as u32;
         let mut starts: Vec<BoxFuture<'static, Result<Pages>>> = Vec::new();
-        for (partition, table) in (0..).zip(tables) {
-            let pages =
-                Pages::new(table.map(|table| self.of_table(&table)), self.reverse, partitions);
+        for (partition, scan) in (0..partitions).cycle().zip(scans) {
+            let pages = Pages::new(scan, self.reverse, sources);
             let name = self.name.clone();
             starts.push(Box::pin(async move {
                 pages.started().await.map_err(|error| in_partition(&name, partition, error))
@@ -139,7 +151,8 @@ impl TopicScan {
         Ok(TopicScanner {
             pages: stream::iter(starts).buffered(STARTS_AT_ONCE).try_collect().await?,
             heads: BTreeMap::new(),
-            taken: (0..partitions).collect(),
+            taken: (0..sources).collect(),
+            partitions,
             rows_left: (self.max_rows > 0).then_some(self.max_rows),
             reverse: self.reverse,
             name: self.name,
@@ -164,11 +177,12 @@ impl TopicScan {
 /// A scan of a topic in progress; from [`TopicScan::open`].
 pub struct TopicScanner {
     name: String,
-    /// By partition.
+    partitions: u32,
+    /// The sources: the rows of each partition, and then possibly the deletions of each.
     pages: Vec<Pages>,
-    /// The next row of each partition that has one, by key.
-    heads: BTreeMap<Bytes, Vec<PartitionRow>>,
-    /// The partitions whose next row has yet to be put into `heads`.
+    /// The next row of each source that has one, by key.
+    heads: BTreeMap<Bytes, Vec<(u32, Row)>>,
+    /// The sources whose next row has yet to be put into `heads`.
     taken: Vec<u32>,
     rows_left: Option<u64>,
     reverse: bool,
@@ -180,24 +194,25 @@ impl TopicScanner {
     /// # Errors
     /// A partition can't be read. The message names it, and the next call tries it again.
     pub async fn next(&mut self) -> Result<Option<PartitionRow>> {
-        if self.rows_left == Some(0) {
-            return Ok(None);
-        }
-        while let Some(&partition) = self.taken.last() {
-            let next = self.pages[partition as usize].next().await;
-            if let Some(row) = next.map_err(|error| in_partition(&self.name, partition, error))? {
-                self.heads
-                    .entry(row.key.clone())
-                    .or_default()
-                    .push(PartitionRow { partition, row });
+        while self.rows_left != Some(0) {
+            while let Some(&source) = self.taken.last() {
+                let next = self.pages[source as usize].next().await;
+                let failed = |error| in_partition(&self.name, source % self.partitions, error);
+                if let Some(row) = next.map_err(failed)? {
+                    self.heads.entry(row.key.clone()).or_default().push((source, row));
+                }
+                self.taken.pop();
             }
-            self.taken.pop();
+            let first = if self.reverse { self.heads.pop_last() } else { self.heads.pop_first() };
+            let Some((_, rows)) = first else { break };
+            self.taken.extend(rows.iter().map(|(source, _)| *source));
+            let newest = rows.into_iter().min_by_key(|(source, row)| precedence(row, *source));
+            if let Some((partition, row)) = newest.filter(|(_, row)| !row.deleted) {
+                self.rows_left = self.rows_left.map(|left| left - 1);
+                return Ok(Some(PartitionRow { partition, row }));
+            }
         }
-        let first = if self.reverse { self.heads.pop_last() } else { self.heads.pop_first() };
-        let Some((_, rows)) = first else { return Ok(None) };
-        self.taken.extend(rows.iter().map(|held| held.partition));
-        self.rows_left = self.rows_left.map(|left| left - 1);
-        Ok(rows.into_iter().min_by_key(|held| precedence(&held.row, held.partition)))
+        Ok(None)
     }
 
     /// Returns all remaining rows at once. They have to fit into memory.

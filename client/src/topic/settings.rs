@@ -1,6 +1,6 @@
 //! A topic's settings, which are Kafka's: their names, values and defaults.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 
 use super::TopicError;
 
@@ -194,6 +194,23 @@ impl Settings {
             Some((*name, kind.parse(value).ok()?))
         });
         Self(valid.collect())
+    }
+
+    /// Checks settings that have arrived in a message.
+    ///
+    /// # Errors
+    /// [`TopicError::InvalidSetting`]
+    pub fn from_wire(given: &HashMap<String, String>) -> Result<Self, TopicError> {
+        let mut settings = Self::default();
+        for (name, value) in given {
+            settings.set(name, value)?;
+        }
+        Ok(settings)
+    }
+
+    /// The settings for a message.
+    pub fn to_wire(&self) -> HashMap<String, String> {
+        self.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
     }
 
     /// The names and values, sorted by name.

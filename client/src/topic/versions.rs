@@ -57,7 +57,7 @@ impl Topics {
         if offset < header.start_offset {
             return Ok(was_deleted);
         }
-        let read = self.client.read(&topic.log_name(partition.index));
+        let read = self.client.read(&topic.log_name(partition.index)).uncompacted();
         let read = read.incarnation(header.incarnation).from_offset(offset).max_records(1);
         let read = read.consistency(Consistency::eventual().bookmark(Bookmark::from(header)));
         let batch = match async { read.open().await?.next_batch().await }.await {

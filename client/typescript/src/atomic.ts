@@ -40,8 +40,8 @@ export interface Check extends Conditions {
 /** What the row of a key must be. The part need not have a record with this key. */
 export interface KeyCondition {
   key: Content;
-  /** The offset of the key's row. With `null`, the key must have no row; with `"any"`, it must have one. */
-  offset: number | null | "any";
+  /** The version or the offset of the key's row. With `null`, the key must have no row; with `"any"`, it must have one. */
+  offset: number | string | null;
 }
 
 /** Settings of an atomic append. */

@@ -127,7 +127,7 @@ export class Quorate {
 
   /** Reads records that the log has, or waits for the next one. For several partitions, use {@link readTopic}. */
   read(log: string, options: ReadOptions = {}): Promise<Page> {
-    return read(this.#warnings.watch(this.#transport, log, "readTopic"), log, options);
+    return read(this.#transport, log, options);
   }
 
   /**
@@ -135,13 +135,13 @@ export class Quorate {
    * ends when you leave the loop, or with the error of `signal`. Without a start, it yields only new records.
    */
   tail(log: string, options: TailOptions = {}): AsyncGenerator<TailedRecord, void, void> {
-    return tail(this.#warnings.watch(this.#transport, log, "tailTopic"), log, options);
+    return tail(this.#transport, log, options);
   }
 
   /** Returns a handle for the rows of a table, or of one of its partitions. `putLog(name, { table: {} })` creates a table. */
   table(name: string, options: InPartition = {}): Table {
     checkFields("the options of table", options, ["partition"]);
-    return new Table(this.#warnings.watch(this.#transport, name, "scanTopic or tailTopic"), this.#atomic, name, options.partition);
+    return new Table(this.#warnings.watch(this.#transport, name), this.#atomic, name, options.partition);
   }
 
   /** Returns a handle for the records that are appended to a log or a topic at a later time. */

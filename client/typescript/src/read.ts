@@ -14,7 +14,7 @@ export interface Start extends InPartition {
   since?: Date | number | string;
   /** What to do if the next records were trimmed: fail with `TRIMMED` (the default), or continue after them. */
   onTrimmed?: "fail" | "skip";
-  /** In a table, include the old records that compaction has kept. Their offsets have gaps. */
+  /** In a table, include the old records that compaction has kept. Their offsets have gaps. Default: in a topic. */
   compacted?: boolean;
 }
 
@@ -69,7 +69,7 @@ export function readParameters(options: Start & Freshness): Record<string, strin
     from,
     last,
     since: timeParameter("since", since),
-    compacted: compacted === true ? "true" : undefined,
+    compacted: compacted?.toString(),
     on_trimmed: onTrimmed === "fail" ? undefined : onTrimmed,
     max_staleness: typeof maxStalenessMs === "number" ? `${maxStalenessMs}ms` : maxStalenessMs,
     bookmark,

@@ -4,7 +4,7 @@ import { call, defined, logPath, query, type Request, type Transport, withJson }
 import { type LogState, logState, readParameters, type ReadOptions } from "./read.js";
 import { type Content, decode, field, type LogRecord, type Ttl, type WireRecord } from "./records.js";
 
-/** The latest record of a key. Its offset is its version: see {@link WriteOptions.ifOffset}. */
+/** The latest record of a key. */
 export interface Row extends LogRecord {
   key: Content;
   /** The row expires this long after `timestampMs`. Missing if the table's default applies. */
@@ -25,6 +25,8 @@ export interface FoundMany extends LogState {
 /** The row of a key, if it has one, and the state of the table that it shows. */
 export interface Found extends LogState {
   row: Row | undefined;
+  /** The row's version, for {@link WriteOptions.ifVersion}; `null` if there is no row. A cache gives none. */
+  version?: string | null;
 }
 
 /** Settings of a deletion by prefix. */
@@ -91,14 +93,14 @@ export interface Target {
   partition: number | undefined;
 }
 
-export function lookUp(transport: Transport, target: Target, keys: readonly Content[], options: GetOptions): Promise<FoundMany> {
+export function lookUp(transport: Transport, target: Target, keys: readonly Content[], options: GetOptions): Promise<FoundMany & { version?: string }> {
   checkKeys(keys);
   const body = { keys: keys.map((key) => field("key", key)) };
   const { table, partition } = target;
   const request = readRequest("POST", `${logPath(table)}/lookups${query({ ...readParameters(options), partition })}`, options);
   return call(transport, withJson(request, body), async (response) => {
-    const { rows } = (await response.json()) as { rows: WireRecord[] };
-    return { rows: rows.map(decodeRow), ...logState(response.headers) };
+    const { rows, ...version } = (await response.json()) as { rows: WireRecord[]; version?: string };
+    return { rows: rows.map(decodeRow), ...version, ...logState(response.headers) };
   });
 }
 

@@ -23,10 +23,9 @@ import { RANGE, scan, type ScanOptions } from "./scan.js";
 
 /** Settings of a put or a delete. If a condition on the key does not hold, it fails with `KEY_MISMATCH`. */
 export interface WriteOptions extends Omit<AppendOptions, "partition"> {
-  /**
-   * The key's row has this offset; with `null`, the key has no row. Add `incarnation` if the table may have been
-   * deleted and created again.
-   */
+  /** The key is as a get has found it: its row has this {@link Found.version}; with `null`, it has no row. */
+  ifVersion?: string | null | undefined;
+  /** The key's row has this offset, which a row of a later table can have too; with `null`, the key has no row. */
   ifOffset?: number | null;
   /** The key has no row. */
   ifAbsent?: boolean;
@@ -43,8 +42,8 @@ export interface WriteOptions extends Omit<AppendOptions, "partition"> {
  * ```ts
  * await quorate.putLog("users", { table: {} });
  * const users = quorate.table("users");
- * const { row } = await users.get("ada");
- * await users.put("ada", { visits: 1 }, { ifOffset: row?.offset ?? null });
+ * const { version } = await users.get("ada");
+ * await users.put("ada", { visits: 1 }, { ifVersion: version });
  * ```
  *
  * In a topic with several partitions, gets and writes find each key's partition. Scans, followers and caches fail
@@ -65,8 +64,8 @@ export class Table {
   /** Returns the row of a key, if it has one. */
   async get(key: Content, options: GetOptions = {}): Promise<Found> {
     checkFields("the options of get", options, GET_OPTIONS);
-    const { rows, ...state } = await lookUp(this.#transport, this.#target, [key], options);
-    return { row: rows[0], ...state };
+    const { rows, version = null, ...state } = await lookUp(this.#transport, this.#target, [key], options);
+    return { row: rows[0], version, ...state };
   }
 
   /** Returns the rows of up to 1000 keys, from one state of each partition. */
@@ -127,7 +126,7 @@ export class Table {
     options: WriteOptions,
   ): Promise<Appended> {
     const step = [...DURABILITY, "idempotencyKey", "signal"] as const;
-    checkFields(`the options of ${what}`, options, ["ifOffset", "ifAbsent", "ifPresent", "ttlMs", "headers", ...CONDITIONS, ...step]);
+    checkFields(`the options of ${what}`, options, ["ifVersion", "ifOffset", "ifAbsent", "ifPresent", "ttlMs", "headers", ...CONDITIONS, ...step]);
     checkKey(record.key);
     const records = { ...record, ...pick(options, ["headers", "ttlMs"]) };
     const { partition } = this.#target;
@@ -145,6 +144,12 @@ function conditions(key: Content, options: WriteOptions): KeyCondition[] {
   }
   if (typeof ifPresent !== "boolean") {
     throw invalid(`ifPresent must be a boolean, not ${typeof ifPresent}`);
+  }
+  if ("ifVersion" in options) {
+    if (options.ifVersion === undefined || ifAbsent || ifPresent || ifOffset !== undefined) {
+      throw invalid("ifVersion must be a version from get, or null, and can't be combined with another condition");
+    }
+    return [{ key, offset: options.ifVersion }];
   }
   if (ifPresent) {
     if (ifAbsent || ifOffset !== undefined) {

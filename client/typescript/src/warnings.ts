@@ -4,15 +4,11 @@ import type { Transport } from "./http.js";
 export class Warnings {
   readonly #given = new Set<string>();
 
-  /** Returns a transport for the calls about one log. `instead` is the call that includes the compacted records. */
-  watch(transport: Transport, log: string, instead: string): Transport {
+  /** Returns a transport for the calls about one table. */
+  watch(transport: Transport, log: string): Transport {
     const name = JSON.stringify(log);
     const onAnswer = (headers: Headers): void => {
       const unanswered = headers.get("Quorate-Unanswered-Partitions");
-      if (headers.has("Quorate-Skips-Compacted")) {
-        const what = `this call leaves out the records of the topic ${name} that compaction has kept`;
-        this.#warn(`compacted ${log}`, `${what}; use ${instead}`);
-      }
       if (unanswered !== null) {
         const what = `${unanswered} of the partitions of ${name} could not be searched, and may have other rows of a key`;
         this.#warn(`unanswered ${log}`, `${what}; topic(${name}) shows their state`);
@@ -23,14 +19,16 @@ export class Warnings {
 
   /** Like {@link watch}, for a plain worker. Unless it names its `partition`, it may be meant for the whole topic. */
   watchWorker(transport: Transport, log: string, partition: number | undefined): Transport {
-    const watched = this.watch(transport, log, "consumeTopic");
     const onAnswer = (headers: Headers): void => {
       const partitions = headers.get("Quorate-Partitions");
       if (partitions !== null && partition === undefined) {
         const what = `${JSON.stringify(log)} is a topic with ${partitions} partitions, and this worker covers only partition 0`;
         this.#warn(`partitions ${log}`, `${what}; use consumeTopic, or name the partition`);
       }
-      watched.onAnswer?.(headers);
+      if (headers.has("Quorate-Skips-Compacted")) {
+        const what = `this worker leaves out the records of the topic ${JSON.stringify(log)} that compaction has kept`;
+        this.#warn(`compacted ${log}`, `${what}; use consumeTopic`);
+      }
     };
     return { ...transport, onAnswer };
   }

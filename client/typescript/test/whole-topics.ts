@@ -209,6 +209,17 @@ export function wholeTopics(real: RealGateway): void {
     assert.deepEqual(listed.map(({ log }) => log), [1, 2, 3].map((partition) => `${topic}/${partition}`));
   });
 
+  it("matches a version only with its own row", limit, async () => {
+    const table = quorate.table(await create("versioned"));
+    const key = keyOf(3);
+    const { version } = await table.get(key);
+    await assert.rejects(table.put(key, "stale", { ifVersion: version?.replace(/-3$/, "-2") }), { kind: "KEY_MISMATCH" });
+    await table.put(key, "second", { ifVersion: version });
+    await assert.rejects(table.put(key, "stale", { ifVersion: version }), { kind: "KEY_MISMATCH" });
+    await table.put("new", "first", { ifVersion: (await table.get("new")).version });
+    await assert.rejects(table.put("new", "stale", { ifVersion: null }), { kind: "KEY_MISMATCH" });
+  });
+
   it("gives readers and workers the keys that compaction has kept", limit, async (test) => {
     const warned = warnings(test);
     const topic = "compacted";
@@ -216,7 +227,7 @@ export function wholeTopics(real: RealGateway): void {
     await quorate.append(topic, ["a", "b", "a", "c", "a", "d", "d"].map((key) => ({ key, value: key })));
     await quorate.trim(topic, 6);
     assert.deepEqual((await collect(quorate.readTopic(topic))).map(({ offset }) => offset), [1, 3, 4, 6]);
-    assert.deepEqual((await quorate.read(topic, { compacted: true })).records.map(({ offset }) => offset), [1, 3, 4, 6]);
+    assert.deepEqual((await quorate.read(topic)).records.map(({ offset }) => offset), [1, 3, 4, 6]);
 
     const missed: Missed[] = [];
     const seen: string[] = [];

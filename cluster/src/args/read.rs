@@ -83,7 +83,7 @@ pub struct ReadArgs {
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
     /// In a table, also print the records that compaction has kept below the log's start; their offsets
-    /// have gaps
+    /// have gaps. This is the default for a compacted topic
     #[arg(long)]
     pub compacted: bool,
     /// How fresh the answer must be: linearizable (everything acknowledged before), bounded:TIME (at
@@ -127,7 +127,7 @@ pub struct TailArgs {
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..))]
     pub limit: Option<u64>,
     /// In a table, also print the records that compaction has kept below the log's start; their offsets
-    /// have gaps
+    /// have gaps. This is the default for a compacted topic
     #[arg(long)]
     pub compacted: bool,
     /// How fresh the node must prove its data to be, once a second: linearizable, bounded:TIME (at

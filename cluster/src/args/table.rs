@@ -19,7 +19,7 @@ use super::append::Acknowledge;
 const PUT_HELP: &str = "\
 Examples:
   quorate put users ada '{\"mail\":\"ada@example.org\"}'
-  quorate put users ada '{\"mail\":\"ada@example.net\"}' --if-offset 41
+  quorate put users ada '{\"mail\":\"ada@example.net\"}' --if-version 65536-41
   quorate put owners printer ada --if-absent --header reason=repair
   quorate put sessions 7f3a ada --ttl 30m
   quorate put photos ada < ada.jpg
@@ -32,7 +32,7 @@ permission read in addition to append. To write many rows, use quorate append.";
 const DELETE_KEY_HELP: &str = "\
 Examples:
   quorate delete-key users ada
-  quorate delete-key owners printer --if-offset 41
+  quorate delete-key owners printer --if-version 65536-41
   quorate delete-key sessions --prefix tenant-7/
   quorate delete-key jobs order-7 --scheduled
 
@@ -104,13 +104,13 @@ pub struct PutArgs {
 #[command(after_help = DELETE_KEY_HELP)]
 pub struct DeleteKeyArgs {
     /// Delete all keys that start with KEY
-    #[arg(long, conflicts_with_all = ["if_offset", "if_absent", "if_present", "headers"])]
+    #[arg(long, conflicts_with_all = ["if_version", "if_offset", "if_absent", "if_present", "headers"])]
     pub prefix: bool,
     /// Don't ask before an empty prefix deletes all rows
     #[arg(long, requires = "prefix")]
     pub yes: bool,
     /// Cancel the scheduled record with the id KEY. The exit code is 6 if none waits, as after its delivery
-    #[arg(long, conflicts_with_all = ["prefix", "if_offset", "if_incarnation", "if_absent"])]
+    #[arg(long, conflicts_with_all = ["prefix", "if_version", "if_offset", "if_incarnation", "if_absent"])]
     #[arg(conflicts_with_all = ["if_present", "headers", "writer_epoch", "partition"])]
     pub scheduled: bool,
     /// The key, and the conditions.
@@ -126,7 +126,11 @@ pub struct ChangeArgs {
     /// The key: at most 4KiB
     #[arg(value_name = "KEY")]
     pub row_key: OsString,
-    /// Only if the key's row has this offset
+    /// Only if the key's row has this version, which get and put show with --output json
+    #[arg(long, value_name = "VERSION")]
+    #[arg(conflicts_with_all = ["if_offset", "if_incarnation", "if_absent", "if_present"])]
+    pub if_version: Option<quorate_client::table::RowVersion>,
+    /// Only if the key's row has this offset. A row of a later table with the same name can have it too
     #[arg(long, value_name = "OFFSET", conflicts_with = "if_absent")]
     pub if_offset: Option<u64>,
     /// Only if the table was not created again: the first number of a bookmark, which get --freshness prints

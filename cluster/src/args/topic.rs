@@ -37,8 +37,7 @@ pub enum TopicCommand {
     #[command(after_help = "Examples:\n  \
         quorate topic create orders --partitions 12 --max-age 7d\n  \
         quorate topic create users --partitions 4 --table --if-absent\n  \
-        quorate topic create clicks --with-defaults\n\n\
-        If it is interrupted, repeat it with --if-absent.")]
+        quorate topic create clicks --with-defaults")]
     Create {
         /// Its name: 1 to 249 of the characters A-Z a-z 0-9 . _ -
         name: String,
@@ -129,8 +128,7 @@ pub enum TopicCommand {
         with_defaults: bool,
     },
     /// Delete a topic with all its partitions and cursors
-    #[command(after_help = "Example:\n  quorate topic delete orders --yes\n\n\
-        If it is interrupted, repeat it.")]
+    #[command(after_help = "Example:\n  quorate topic delete orders --yes")]
     Delete {
         /// The topic's name
         name: String,

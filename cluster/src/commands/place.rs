@@ -33,7 +33,7 @@ pub async fn of_cursor(
     output: Output,
 ) -> Result<CursorPlace, Error> {
     explain("starting at", place, output);
-    let read = client.read(log).consistency(Consistency::linearizable());
+    let read = client.read(log).uncompacted().consistency(Consistency::linearizable());
     Ok(match place {
         Place::Oldest => CursorPlace::Oldest,
         Place::End => CursorPlace::End,

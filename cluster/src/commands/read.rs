@@ -16,7 +16,7 @@ use quorate_proto::v1::{ReadMethod, Role};
 
 use super::{
     place,
-    topic::{naming::is_partitioned, notice, records},
+    topic::{naming::is_partitioned, records},
 };
 use crate::args::{Place, ReadArgs, TailArgs, TopicRecords};
 
@@ -28,7 +28,7 @@ pub async fn read(args: &ReadArgs, global: &Global, output: Output) -> Result<()
     if args.follow {
         return tail(&following(args), global, output).await;
     }
-    let client = sdk::noticing_client(global, notice::listener(output))?;
+    let client = sdk::client(global)?;
     let consistency = match args.unconfirmed {
         true => Consistency::eventual().on_unmet(OnUnmet::ServeAndMark),
         false if args.no_wait => required(args.consistency, args.bookmark).on_unmet(OnUnmet::Fail),
@@ -110,7 +110,7 @@ fn following(args: &ReadArgs) -> TailArgs {
 /// # Errors
 /// The cluster refuses it, or stdout can't be written to.
 pub async fn tail(args: &TailArgs, global: &Global, output: Output) -> Result<(), Failure> {
-    let client = sdk::noticing_client(global, notice::listener(output))?;
+    let client = sdk::client(global)?;
     let mut tail = client.tail(&args.log).consistency(required(args.consistency, args.bookmark));
     if let Some(start) = args.start.place() {
         place::explain("starting at", &start, output);

@@ -49,6 +49,7 @@ mod services;
 mod sites;
 mod slow_line;
 mod split_guard;
+mod steps;
 mod stored;
 mod tables;
 mod terminal;

@@ -65,7 +65,8 @@ fn a_row_is_the_latest_record_of_its_key_and_outlives_it() {
     ok(&cluster, "put t bob 2");
     ok(&cluster, "put t ada -3 --header trace=a=1");
     assert_eq!(ok(&cluster, "get t bob ada"), "2\n-3\n");
-    let row = cluster.json(&words("get t ada"));
+    let mut row = cluster.json(&words("get t ada"));
+    row.as_object_mut().unwrap().remove("version");
     assert_eq!(row, cluster.json(&words("read t --last 1")));
     assert_eq!(row["headers"], json!([{ "name": "trace", "value": "a=1" }]));
 

@@ -7,6 +7,7 @@ mod names;
 mod repeating;
 mod settings;
 mod tables;
+mod versions;
 mod whole;
 
 use serde_json::{Value, json};

@@ -15,6 +15,7 @@ use super::{
     context::{Context, Deadline},
     errors::ApiError,
     logs,
+    topics::guard,
 };
 
 pub(super) fn from_wire(wire: wire::Attributes) -> Result<Attributes, ApiError> {
@@ -52,7 +53,14 @@ pub(super) async fn set(
         incarnation: request.incarnation.map(Incarnation),
         expected_version: request.expected_version,
     };
-    let (outcome, log) = context.execute(group, caller.asks(command), deadline).await?;
+    let (outcome, log) = loop {
+        let mut command = command.clone();
+        let is_tied = guard::check_change(context, &caller, &mut command, deadline).await?;
+        match context.execute(group, caller.asks(command), deadline).await {
+            Err(error) if is_tied && error.0.kind() == wire::ErrorKind::Conflict => {}
+            done => break done?,
+        }
+    };
     let (position, stamp) = context.receipt(group, &outcome, log.incarnation);
     Ok(wire::SetAttributesResponse { position, stamp, log: Some(logs::info(group, &log)) })
 }

@@ -131,6 +131,8 @@ pub struct Context {
     pub relay: Arc<Relay>,
     /// The topics that this node is changing.
     pub topic_turns: super::topics::Turns,
+    /// Those that may have a change to finish.
+    pub unfinished_topics: super::topics::Unfinished,
     /// The copies that other leaders have counted.
     pub receipts: Receipts,
     /// The workers of the partitions that this node leads.
@@ -206,8 +208,16 @@ macro_rules! unary {
         {
             let $service = self;
             Box::pin(async move {
-                let ($caller, $body, $deadline) = open(&$service.context, request).await?;
-                Ok(Response::new($answer.await?))
+                let (caller, $body, $deadline) = open(&$service.context, request).await?;
+                let kept = $body.is_forwarded().then(|| (caller.clone(), $body.clone()));
+                let $caller = caller;
+                match ($answer.await, kept) {
+                    (Err(refusal), Some((caller, request))) => {
+                        let errand = crate::api::relay::Errand::new(&$service.context, &caller, $deadline);
+                        crate::api::relay::writes::forward_refused(errand, refusal, request).await
+                    }
+                    (answer, _) => Ok(Response::new(answer?)),
+                }
             })
         })+
     };
@@ -220,6 +230,30 @@ macro_rules! unary {
     };
 }
 pub(super) use unary;
+
+/// Implements the RPCs that only a leader can answer, like [`unary`].
+macro_rules! at_leader {
+    ($($rpc:ident($request:ident) -> $response:ident = $handler:path;)+) => {
+        $(fn $rpc<'service: 'call, 'call>(
+            &'service self,
+            request: Request<wire::$request>,
+        ) -> futures::future::BoxFuture<'call, Result<Response<wire::$response>, Status>>
+        where
+            Self: 'call,
+        {
+            Box::pin(async move {
+                use crate::api::relay::{Errand, writes};
+                let context = &*self.context;
+                let (caller, request, deadline) = open(context, request).await?;
+                if let Some(to) = writes::destination(context, &caller, &request) {
+                    return writes::forward(Errand::new(context, &caller, deadline), to, request).await;
+                }
+                Ok(Response::new($handler(context, caller, request, deadline).await?))
+            })
+        })+
+    };
+}
+pub(super) use at_leader;
 
 /// When a caller stops waiting.
 #[derive(Clone, Copy, Debug)]

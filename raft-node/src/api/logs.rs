@@ -12,7 +12,7 @@ use quorate_proto::v1::{
 };
 use quorate_state_machine::{
     access::Action,
-    command::{CreateLog, DeleteLog, EndProducer, Fence, SetReadLevel, TrimLog},
+    command::{CreateLog, DeleteLog, EndProducer, Fence, Inherited, SetReadLevel, TrimLog},
     limits, lineage,
     outcome::LogDescription,
     read::LogRange,
@@ -76,6 +76,16 @@ pub(super) async fn create(
     request: CreateLogRequest,
     deadline: Deadline,
 ) -> Result<CreateLogResponse, ApiError> {
+    create_inheriting(context, caller, request, Inherited::NOTHING, deadline).await
+}
+
+pub(super) async fn create_inheriting(
+    context: &Context,
+    caller: Caller,
+    request: CreateLogRequest,
+    inherited: Inherited,
+    deadline: Deadline,
+) -> Result<CreateLogResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
     let read_level = read::read_level(request.read_level)?;
     let retention = retention::from_wire(request.retention)?;
@@ -85,10 +95,8 @@ pub(super) async fn create(
     }
     let attributes = request.attributes.filter(|attributes| !attributes.entries.is_empty());
     let attributes = attributes.map(attributes::from_wire).transpose()?;
-    let guard =
-        super::partition_guard::check(context, &caller, &name, attributes.as_ref(), deadline);
-    let inherited = Box::pin(guard).await?;
-    let read_level = read_level.filter(|_| inherited.read_level.is_none());
+    let guard = topics::guard::check_creation(context, &caller, &name, attributes, deadline);
+    let attributes = Box::pin(guard).await?;
     let if_absent = request.if_absent;
     let command =
         CreateLog { name, if_absent, read_level, retention, table, attributes, inherited };
@@ -104,9 +112,8 @@ pub(super) async fn delete(
     deadline: Deadline,
 ) -> Result<DeleteLogResponse, ApiError> {
     let (name, group) = context.locate(&request.name)?;
-    let topic = (!request.single_log).then_some(request.name.as_str());
-    let whole = Whole::begin(Errand::new(context, &caller, deadline), topic, &request).await?;
-    if let Some(answer) = whole.delete(request.incarnation).await? {
+    let whole = topics::delete_by_log_name(Errand::new(context, &caller, deadline), &request);
+    if let Some(answer) = Box::pin(whole).await? {
         return Ok(answer);
     }
     let command = DeleteLog { name, incarnation: request.incarnation.map(Incarnation) };

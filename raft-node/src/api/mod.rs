@@ -13,8 +13,7 @@
 //! - `topic_shares`, `kafka_gateways`: what `recent` reports about topics and Kafka gateways.
 //! - `copy`: the service for archivers, restores and mirrors; `links`: its calls about links.
 //! - `assignments`: which worker should claim a partition; `rosters`: the workers that have asked.
-//! - `topics`: passes a change that names a topic on to all its partitions.
-//! - `partition_guard`: keeps other logs out of the places of a topic's partitions.
+//! - `topics`: the service for topics, and the calls about a log that name one.
 //! - `split_guard`: which logs a split must not separate.
 //! - `salvage`: what a salvaged node refuses; `disk_space` and `storage_quota`: what a full disk and a full quota do.
 //! - `errors`: what callers see of a failure; `metadata` and `position`: parts of answers.
@@ -55,7 +54,6 @@ pub mod logs;
 mod lost_records;
 mod members;
 mod metadata;
-mod partition_guard;
 mod placement;
 pub mod position;
 pub mod presence;

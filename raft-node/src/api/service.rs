@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use quorate_proto::{
     route::LOCK_PREFIX,
     schedules,
@@ -18,9 +17,9 @@ use super::{
     access::{Credentials, Need, Needs, needs},
     answers::Held,
     append, append_stream, assignments, attributes,
-    context::{Context, Deadline, open, open_stream},
+    context::{Context, Deadline, at_leader, open, open_stream},
     cursor_list, cursors, logs, metadata, read,
-    relay::{Errand, reads as relay, unmet, writes},
+    relay::{reads as relay, unmet},
     retention, tables,
 };
 use crate::connections::{Backlog, ClientInfo};
@@ -51,28 +50,6 @@ fn announcing<T>(header: &'static str, answers: T) -> Response<T> {
         .metadata_mut()
         .insert(header, tonic::metadata::AsciiMetadataValue::from_static("true"));
     response
-}
-
-/// Implements the RPCs that only a leader can answer, like [`unary`](super::context::unary).
-macro_rules! at_leader {
-    ($($rpc:ident($request:ident) -> $response:ident = $handler:path;)+) => {
-        $(fn $rpc<'service: 'call, 'call>(
-            &'service self,
-            request: Request<wire::$request>,
-        ) -> BoxFuture<'call, Result<Response<wire::$response>, Status>>
-        where
-            Self: 'call,
-        {
-            Box::pin(async move {
-                let context = &*self.context;
-                let (caller, request, deadline) = open(context, request).await?;
-                if let Some(to) = writes::destination(context, &caller, &request) {
-                    return writes::forward(Errand::new(context, &caller, deadline), to, request).await;
-                }
-                Ok(Response::new($handler(context, caller, request, deadline).await?))
-            })
-        })+
-    };
 }
 
 #[tonic::async_trait]

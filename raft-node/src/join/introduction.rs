@@ -32,8 +32,12 @@ use crate::{
 const CLOSE: Duration = Duration::from_secs(2);
 
 /// The services that clients call, and that a node can serve only in a cluster.
-const CLIENT_SERVICES: [&str; 3] =
-    ["quorate.v1.LogService", "quorate.admin.v1.AdminService", "quorate.copy.v1.CopyService"];
+const CLIENT_SERVICES: [&str; 4] = [
+    "quorate.v1.LogService",
+    "quorate.v1.TopicService",
+    "quorate.admin.v1.AdminService",
+    "quorate.copy.v1.CopyService",
+];
 
 /// `quorate member replace`, also of earlier releases, recognizes a waiting node by UNIMPLEMENTED for this call.
 const STATUS_ROUTE: &str = "/quorate.admin.v1.AdminService/Status";

@@ -334,6 +334,7 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
             settings.inflight_bytes,
         )),
         topic_turns: Default::default(),
+        unfinished_topics: Default::default(),
         peer_facts,
         archive: ArchiveReads::new(archive),
         repair,
@@ -351,6 +352,10 @@ pub(super) async fn complete<L: RaftLog + LogSize>(
         log_retain_bytes: settings.compaction.retain_bytes,
         salvaged: Default::default(),
     });
+    context.relay.attach(&context);
+    if salvaged.is_none() && settings.relays {
+        runtime::spawn(crate::api::topics::finish_changes(Arc::downgrade(&context)));
+    }
     if salvaged.is_none() {
         runtime::spawn(super::clocks::compare(Arc::downgrade(&context)));
         let log = (parts.log_of)(FIRST);

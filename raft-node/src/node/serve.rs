@@ -6,7 +6,7 @@ use futures::TryStreamExt;
 use quorate_proto::{
     admin::v1::{admin_service_server::AdminServiceServer, join_service_server::JoinServiceServer},
     copy::v1::copy_service_server::CopyServiceServer,
-    v1::log_service_server::LogServiceServer,
+    v1::{log_service_server::LogServiceServer, topic_service_server::TopicServiceServer},
 };
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
@@ -26,6 +26,7 @@ use crate::{
         join::{ByName, Joining},
         read::Verbatim,
         service::Logs,
+        topics::Topics,
     },
     config::Config,
     connections::{
@@ -176,6 +177,8 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
     let copies = CopyServiceServer::new(Copies { context: parts.context.clone() })
         .max_decoding_message_size(max_request)
         .max_encoding_message_size(MAX_RESPONSE_BYTES);
+    let topics = TopicServiceServer::new(Topics { context: parts.context.clone() })
+        .max_encoding_message_size(MAX_RESPONSE_BYTES);
     let append_limit =
         AppendLimitLayer::new(config.limits.inflight_appends as usize, parts.metrics.clone());
     let log_store = parts.log_store.clone();
@@ -222,6 +225,7 @@ fn client_router(parts: &RunningNode, vitals: Arc<NodeVitals>) -> Result<ClientR
         .layer(AnswersLayer(parts.context.clone()))
         .layer(append_limit)
         .add_service(Verbatim(logs))
+        .add_service(topics)
         .add_service(admin)
         .add_service(copies)
         .add_service(JoinServiceServer::new(ByName(joining)))

@@ -76,6 +76,12 @@ pub(super) fn requests() -> BTreeMap<&'static str, Bytes> {
         row("ScanTable", wire::ScanTableRequest { log: name(), ..Default::default() }),
         row("SetTableLimits", wire::SetTableLimitsRequest { name: name(), ..Default::default() }),
         row("DeleteRows", wire::DeleteRowsRequest { log: name(), ..Default::default() }),
+        row("CreateTopic", wire::CreateTopicRequest { name: name(), ..Default::default() }),
+        row("ChangeTopic", wire::ChangeTopicRequest { name: name(), ..Default::default() }),
+        row("DeleteTopic", wire::DeleteTopicRequest { name: name(), ..Default::default() }),
+        row("DescribeTopic", wire::DescribeTopicRequest { name: name(), ..Default::default() }),
+        row("ListTopics", wire::ListTopicsRequest::default()),
+        row("CreatePartition", wire::CreatePartitionRequest::default()),
         row("Export", copy::ExportRequest { step: Some(Step::Open(open)) }),
         row("Copy", copy::CopyRequest { logs, mirror: None }),
         row("ChangeLink", copy::ChangeLinkRequest { link: link(), ..Default::default() }),
@@ -238,13 +244,17 @@ async fn a_viewer_is_served_only_by_rpcs_that_change_nothing() {
     }
     served.sort();
     let expected = [
+        // It only says that the topic exists.
+        "CreateTopic",
         "DescribeCursors",
         "DescribeLog",
+        "DescribeTopic",
         "Export",
         "GetKeys",
         "ListCursors",
         "ListLinks",
         "ListLogs",
+        "ListTopics",
         "Read",
         "ReadMany",
         // It changes only the caller's own entry in the list of services.
@@ -315,11 +325,10 @@ async fn every_rpc_refuses_callers_without_permission() {
                 // Nodes recognise each other by what everybody gets.
                 ("Status", ErrorKind::NotAuthenticated) => None,
                 // It is shorter for callers that may read less.
-                ("ListLogs" | "ListCursors" | "ListLinks", ErrorKind::NotAllowed)
-                    if *caller != "no delegate" =>
-                {
-                    None
-                }
+                (
+                    "ListLogs" | "ListCursors" | "ListLinks" | "ListTopics",
+                    ErrorKind::NotAllowed,
+                ) if *caller != "no delegate" => None,
                 ("WhoAmI" | "ReportService", ErrorKind::NotAllowed) if *caller != "no delegate" => {
                     None
                 }

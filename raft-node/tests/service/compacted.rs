@@ -39,7 +39,7 @@ async fn table(attribute: &str) -> (Cluster, Logs) {
         attributes: attributes(&[(attribute, "true")]),
         ..Default::default()
     };
-    logs.create_log(request).await.unwrap();
+    logs.create_log(super::topics::as_step(tonic::Request::new(request))).await.unwrap();
     for keys in [&["c", "a", "b"][..], &["c"], &["c"], &["c"], &["d"]] {
         produce(&mut logs, keys, 1).await;
     }

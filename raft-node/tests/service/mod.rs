@@ -69,6 +69,7 @@ mod tails;
 mod threads;
 mod tls;
 mod topic_rules;
+mod topics;
 mod truth;
 mod unfit_leaders;
 mod unread;

@@ -11,12 +11,13 @@ use quorate_proto::{
     topics::{DELETING, ID, PARTITION_OF, PARTITIONS, log_name},
     v1::*,
 };
-use tonic::Status;
+use tonic::{Request, Status};
 
 use super::{
     Logs, all, append_if,
     cluster::{Cluster, TIMEOUT, detail},
     create, placement, read, refused, splits,
+    topics::as_step,
 };
 
 pub(super) fn attributes(entries: &[(&str, &str)]) -> Option<Attributes> {
@@ -33,13 +34,13 @@ async fn create_table(logs: &mut Logs, name: &str, entries: &[(&str, &str)]) -> 
         attributes: attributes(entries),
         ..Default::default()
     };
-    logs.create_log(request).await.map(drop)
+    logs.create_log(as_step(Request::new(request))).await.map(drop)
 }
 
 async fn set_attributes(logs: &mut Logs, name: &str, entries: &[(&str, &str)]) {
     let attributes = attributes(entries);
     let request = SetAttributesRequest { name: name.into(), attributes, ..Default::default() };
-    logs.set_attributes(request).await.unwrap();
+    logs.set_attributes(as_step(Request::new(request))).await.unwrap();
 }
 
 /// A node with the topic `t` of one partition.
@@ -221,9 +222,7 @@ async fn split_apart(cluster: &Cluster, client: &Client) -> Vec<BTreeSet<u64>> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_name_is_guarded_by_a_definition_on_other_nodes_and_without_a_majority() {
     let (mut cluster, client) = placement::placed("").await;
-    let definition =
-        [(ID, "id"), (PARTITIONS, "100")].map(|(name, value)| (name.into(), value.into()));
-    client.set_attributes("a", &definition.into(), None, None).await.unwrap();
+    set_attributes(&mut cluster.logs(0), "a", &[(ID, "id"), (PARTITIONS, "100")]).await;
     let voters = split_apart(&cluster, &client).await;
     let layout = Layout::new(3, 2).with_heir(1);
     let home = layout.group_of("a");
@@ -247,4 +246,23 @@ async fn a_name_is_guarded_by_a_definition_on_other_nodes_and_without_a_majority
     cluster.kill(node(with_definition.intersection(with_partition).last()));
     assert_eq!(create_anywhere(&cluster, &partition).await, Some(ErrorKind::Conflict));
     assert_eq!(create_anywhere(&cluster, &in_other_group(100)).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_topic_is_served_by_nodes_that_lack_some_of_its_groups() {
+    let (cluster, client) = placement::placed("").await;
+    split_apart(&cluster, &client).await;
+    let topic = quorate_client::topic::Topic::new("t", 12, Default::default());
+    client.topics().create(&topic).await.unwrap();
+    client.single_logs().delete_log("t", None).await.unwrap();
+    client.topics().recreate("t", 0).await.unwrap();
+    for node in 0..4 {
+        let mut topics = super::topics::topics(&cluster, node);
+        let request = DescribeTopicRequest { name: "t".into(), with_lag: true };
+        let described = topics.describe_topic(request).await.unwrap().into_inner();
+        assert_eq!(described.partitions.len(), 12);
+        let request = ListTopicsRequest { prefix: "t".into(), ..Default::default() };
+        let listed = topics.list_topics(request).await.unwrap().into_inner();
+        assert_eq!(listed.topics, [described.topic.unwrap()]);
+    }
 }

@@ -2,10 +2,9 @@
 
 use quorate_proto::{
     admin::v1::ExplainAccessRequest,
-    topics::PARTITION_OF,
     v1::{
-        AppendRequest, Attribute, Attributes, CreateLogRequest, DescribeLogRequest, ErrorKind,
-        Level, ListLogsRequest, SetAttributesRequest,
+        AppendRequest, Attribute, Attributes, CreateLogRequest, DeleteTopicRequest,
+        DescribeLogRequest, ErrorKind, Level, ListLogsRequest,
     },
 };
 
@@ -14,6 +13,7 @@ use super::{
     all,
     cluster::detail,
     part,
+    topics::{creation, topics},
 };
 
 fn attributes(name: &str) -> Option<Attributes> {
@@ -26,10 +26,9 @@ async fn a_rule_about_a_topic_covers_its_partitions_and_the_principals_own_logs(
     let (cluster, leader) = closed("").await;
     let app = principal("app", &[("read,append,create", "t/#")]);
     change(&cluster, leader, "root", vec![app], &[]).await.expect("the administrator");
-    for (caller, name, attribute) in
-        [("root", "t/1", PARTITION_OF), ("app", "t/2", "other"), ("root", "t/7", "other")]
-    {
-        let attributes = attributes(attribute);
+    topics(&cluster, leader).create_topic(by("root", creation("t", 2))).await.expect("a topic");
+    for (caller, name) in [("app", "t/2"), ("root", "t/7")] {
+        let attributes = attributes("other");
         let request = CreateLogRequest { name: name.to_owned(), attributes, ..Default::default() };
         cluster.logs(leader).create_log(by(caller, request)).await.expect(name);
     }
@@ -65,10 +64,10 @@ async fn a_rule_about_a_topic_covers_its_partitions_and_the_principals_own_logs(
     check("t/3", Some(ErrorKind::LogNotFound)).await;
     check("t/7", Some(ErrorKind::NotAllowed)).await;
 
-    let name = "t/1".to_owned();
-    let request =
-        SetAttributesRequest { name, attributes: attributes("other"), ..Default::default() };
-    cluster.logs(leader).set_attributes(by("root", request)).await.expect("the administrator");
+    let request = DeleteTopicRequest { name: "t".to_owned(), ..Default::default() };
+    topics(&cluster, leader).delete_topic(by("root", request)).await.expect("the administrator");
+    let request = CreateLogRequest { name: "t/1".to_owned(), ..Default::default() };
+    cluster.logs(leader).create_log(by("root", request)).await.expect("the administrator");
     // Also waits until the follower has applied that.
     let mut follower = cluster.logs((leader + 1) % 3);
     follower.read(by("root", all("t/1", Level::Linearizable))).await.expect("the administrator");

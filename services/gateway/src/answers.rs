@@ -63,7 +63,6 @@ pub fn bookmark(answer: &mut Response, bookmark: Bookmark) {
 pub fn state(answer: &mut Response, header: &ReadHeader, age_ms: Option<u64>) {
     position(answer, &Position::from_bytes(header.position.clone()), header.incarnation);
     bookmark(answer, header.into());
-    omissions(answer, 0, header.skips_compacted);
     let headers = answer.headers_mut();
     headers.insert(START_OFFSET, header.start_offset.into());
     headers.insert(END_OFFSET, header.next_offset.into());
@@ -72,7 +71,7 @@ pub fn state(answer: &mut Response, header: &ReadHeader, age_ms: Option<u64>) {
     }
 }
 
-/// Adds what an answer about one log leaves out of its topic. `partitions` is 0 unless a worker misses others.
+/// Adds what a claim on one log leaves out of its topic. `partitions` is 0 unless a worker misses others.
 pub fn omissions(answer: &mut Response, partitions: u32, skips_compacted: bool) {
     if partitions > 0 {
         answer.headers_mut().insert(PARTITIONS, partitions.into());

@@ -9,7 +9,7 @@ use axum::{
 };
 use quorate_client::{
     Acknowledgement, AppendOptions, AppendPart, Appended, Client, Error, ProducerId, Receipt,
-    table::{Expect, Write},
+    table::{Expect, RowVersion, Write},
 };
 use serde::Deserialize;
 use serde_json::{Value, json, value::RawValue};
@@ -74,10 +74,19 @@ struct KeyCondition {
 }
 
 #[derive(Deserialize)]
-#[serde(untagged, expecting = "expected an offset, null for no row, or \"any\"")]
+#[serde(
+    untagged,
+    expecting = "expected an offset, null for no row, or \"any\", or a row's version"
+)]
 enum Version {
     Offset(u64),
     Named(Name),
+    #[serde(deserialize_with = "row_version")]
+    Row(RowVersion),
+}
+
+fn row_version<'de, D: serde::Deserializer<'de>>(text: D) -> Result<RowVersion, D::Error> {
+    String::deserialize(text)?.parse().map_err(serde::de::Error::custom)
 }
 
 #[derive(Deserialize)]
@@ -230,6 +239,9 @@ fn parse(
             let expect = match offset {
                 Some(Version::Offset(offset)) => Expect::Offset(offset),
                 Some(Version::Named(Name::Any)) => Expect::PRESENT,
+                Some(Version::Row(version)) => {
+                    return Ok(write.if_version(json::key(key, key_base64)?, version));
+                }
                 None => Expect::Absent,
             };
             Ok(write.expect(json::key(key, key_base64)?, expect))

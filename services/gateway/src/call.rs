@@ -163,8 +163,8 @@ impl Call {
     ///
     /// # Errors
     /// The parameter is neither `true` nor `false`.
-    pub fn compacted(&self) -> Result<bool, Problem> {
-        Ok(self.query("compacted", bool::from_str)?.unwrap_or_default())
+    pub fn compacted(&self) -> Result<Option<bool>, Problem> {
+        self.query("compacted", bool::from_str)
     }
 
     /// The point in the log that the answer must include, if the request names one.

@@ -196,7 +196,12 @@ async fn record_at(
     offset: u64,
     after: &Claimed,
 ) -> quorate_client::Result<()> {
-    let tail = client.single_logs().tail(log).from_offset(offset).on_trimmed(OnTrimmed::Skip);
+    let tail = client
+        .single_logs()
+        .tail(log)
+        .uncompacted()
+        .from_offset(offset)
+        .on_trimmed(OnTrimmed::Skip);
     let mut tailer =
         tail.incarnation(after.incarnation).consistency(at_least(after)).open().await?;
     while !matches!(tailer.next().await?, TailEvent::Batch(_)) {}
@@ -232,7 +237,7 @@ pub async fn fetch(
             let read =
                 client.single_logs().read(log).from_offset(from).max_records(page.min(end - from));
             let read = read.max_bytes(MAX_BYTES - found.bytes).incarnation(claimed.incarnation);
-            let read = if request.compacted { read.compacted() } else { read };
+            let read = if request.compacted { read.compacted() } else { read.uncompacted() };
             match read.consistency(at_least(claimed)).open().await {
                 Ok(mut reader) => {
                     while let Some(batch) = reader.next_batch().await? {

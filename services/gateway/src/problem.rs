@@ -56,7 +56,7 @@ impl From<Error> for Problem {
             Some(ErrorReason::UnknownTopic) => {
                 Some("create the topic with PUT /v1/topics/NAME, or check its name")
             }
-            Some(ErrorReason::LostPartition) => Some(OTHERS_WORK),
+            Some(ErrorReason::LostPartition(_)) => Some(OTHERS_WORK),
             Some(ErrorReason::Partitioned) if error.effect() == Effect::None => {
                 Some("the parameter partition names one; the paths below /v1/topics/NAME cover all")
             }

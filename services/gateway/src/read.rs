@@ -77,6 +77,7 @@ async fn read(Input { client, call, stopping, .. }: Input<'_>) -> Result<Respons
     }
     page.records.push(b']');
     page.records.push(b'\n');
+    let is_compacted = is_compacted.unwrap_or(page.header.compacts);
     if let Some(rows_from) = page.header.rows_from.filter(|_| is_compacted) {
         page.header.start_offset = page.header.start_offset.min(rows_from);
     }
@@ -157,14 +158,39 @@ pub fn on_trimmed(call: &Call) -> Result<OnTrimmed, Problem> {
     Ok(call.query("on_trimmed", parse)?.unwrap_or(OnTrimmed::Fail))
 }
 
+/// A read of the request's log.
+///
+/// # Errors
+/// The parameter `compacted` has an unknown value.
+pub fn reading(client: &Client, call: &Call) -> Result<Read, Problem> {
+    let read = client.read(&call.log);
+    Ok(match call.compacted()? {
+        Some(true) => read.compacted(),
+        Some(false) => read.uncompacted(),
+        None => read,
+    })
+}
+
+/// A tail of the request's log.
+///
+/// # Errors
+/// The same as [`reading`].
+pub fn tailing(client: &Client, call: &Call) -> Result<quorate_client::Tail, Problem> {
+    let tail = client.tail(&call.log);
+    Ok(match call.compacted()? {
+        Some(true) => tail.compacted(),
+        Some(false) => tail.uncompacted(),
+        None => tail,
+    })
+}
+
 async fn first(client: &Client, call: &Call, limit: u64) -> Result<Page, Problem> {
     let (mut start, skips) = (start(call)?, on_trimmed(call)? == OnTrimmed::Skip);
     let (incarnation, bookmark) = (call.incarnation()?, call.bookmark()?);
     let mut consistency = call.consistency(Consistency::of_log())?;
     let mut reader = loop {
-        let read = client.read(&call.log).consistency(consistency.clone());
+        let read = reading(client, call)?.consistency(consistency.clone());
         let read = read.max_records(limit).max_bytes(MAX_BYTES);
-        let read = if call.compacted()? { read.compacted() } else { read };
         let read = match start {
             Some(Start::From(offset)) => read.from_offset(offset),
             Some(Start::Last(count)) => read.last(count),
@@ -223,9 +249,8 @@ async fn wait_for_more(
     deadline: Instant,
 ) -> Result<(), Problem> {
     let position = Position::from_bytes(page.header.position.clone());
-    let tail = client.tail(&call.log).from_offset(page.next_offset);
+    let tail = tailing(client, call)?.from_offset(page.next_offset);
     let tail = tail.incarnation(page.header.incarnation).on_trimmed(on_trimmed(call)?);
-    let tail = if call.compacted()? { tail.compacted() } else { tail };
     let tail = tail.consistency(Consistency::eventual().at_least(position));
     let waited = timeout_at(deadline, async {
         let mut tailer = tail.open().await?;
@@ -238,8 +263,7 @@ async fn wait_for_more(
     let Ok(waited) = waited.await else { return Ok(()) };
     let (batch, tailer) = waited?;
     page.add(&batch)?;
-    let skips_compacted = page.header.skips_compacted;
-    page.header = ReadHeader { skips_compacted, ..tailer.header().clone() };
+    page.header = tailer.header().clone();
     // The header may be older than the records.
     page.header.next_offset = page.header.next_offset.max(batch.offsets().end);
     page.age_ms = tailer.age().and_then(|age| age.as_millis().try_into().ok());

@@ -19,7 +19,6 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::{
-    answers,
     call::{Call, newest, number},
     json,
     names::{INCARNATION, LAST_EVENT_ID, POSITION},
@@ -87,15 +86,12 @@ impl FromStr for EventId {
 async fn tail(Input { client, call, stopping, .. }: Input<'_>) -> Result<Response, Problem> {
     let stopping = stopping.subscribe();
     let resumed = call.header(LAST_EVENT_ID, EventId::from_str)?;
-    let Opened { tailer, skips_compacted } = match open(client, call, resumed).await {
-        Ok(opened) => opened,
+    let tailer = match open(client, call, resumed).await {
+        Ok(tailer) => tailer,
         Err(problem) => return refusal(problem, resumed.is_some()),
     };
-    let skips_compacted = skips_compacted || tailer.header().skips_compacted;
     let stream = futures::stream::unfold(Some((tailer, stopping)), step);
-    let mut answer = events(Body::from_stream(stream));
-    answers::omissions(&mut answer, 0, skips_compacted);
-    Ok(answer)
+    Ok(events(Body::from_stream(stream)))
 }
 
 /// The answer if a stream can't be opened.
@@ -110,15 +106,8 @@ pub fn refusal(problem: Problem, resumed: bool) -> Result<Response, Problem> {
     }
 }
 
-struct Opened {
-    tailer: Tailer,
-    /// The search for the start has passed over compacted records.
-    skips_compacted: bool,
-}
-
-async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<Opened, Problem> {
-    let is_compacted = call.compacted()?;
-    let mut skips_compacted = false;
+async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<Tailer, Problem> {
+    let tail = read::tailing(client, call)?;
     let (mut start, on_trimmed) = (read::start(call)?, read::on_trimmed(call)?);
     let mut incarnation = call.incarnation()?;
     let mut consistency = call.consistency(Consistency::of_log())?;
@@ -127,12 +116,10 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     } else if let Some(Start::Since(ms)) = start {
         // Event ids need an offset before the first record.
         let newest = call.consistency(Consistency::linearizable())?;
-        let read = client.read(&call.log).from_timestamp_ms(ms).max_records(1);
-        let read = if is_compacted { read.compacted() } else { read };
+        let read = read::reading(client, call)?.from_timestamp_ms(ms).max_records(1);
         let mut reader = read.consistency(newest).open().await?;
         let first = reader.next_batch().await?.map(|batch| batch.offsets().start);
         let header = reader.header();
-        skips_compacted = header.skips_compacted;
         start = Some(Start::From(first.unwrap_or(header.next_offset)));
         incarnation = incarnation.or(Some(header.incarnation));
         consistency = consistency.at_least(reader.position());
@@ -146,9 +133,8 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     }
     let wanted = |consistency: Consistency| -> Tail {
         // The caller decides how long to wait.
-        let tail = client.tail(&call.log).header_interval(STATE_EVERY).resume_timeout(None);
+        let tail = tail.clone().header_interval(STATE_EVERY).resume_timeout(None);
         let tail = tail.consistency(consistency).on_trimmed(on_trimmed);
-        let tail = if is_compacted { tail.compacted() } else { tail };
         let tail = match start {
             Some(Start::From(offset)) => tail.from_offset(offset),
             Some(Start::Last(count)) => tail.last(count),
@@ -157,7 +143,7 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
         incarnation.into_iter().fold(tail, Tail::incarnation)
     };
     let error = match wanted(consistency.clone()).open().await {
-        Ok(tailer) => return Ok(Opened { tailer, skips_compacted }),
+        Ok(tailer) => return Ok(tailer),
         Err(error) => error,
     };
     let Some(newest) = newest(&consistency, call.bookmark()?, &error) else {
@@ -166,8 +152,7 @@ async fn open(client: &Client, call: &Call, resumed: Option<EventId>) -> Result<
     // Only the beginning has to be that new. The tail keeps its own level.
     let (_, header) = client.describe_log(&call.log, &newest).await?;
     let position = Position::from_bytes(header.position);
-    let tailer = wanted(consistency.at_least(position)).open().await?;
-    Ok(Opened { tailer, skips_compacted })
+    Ok(wanted(consistency.at_least(position)).open().await?)
 }
 
 /// An answer whose body is events.

@@ -146,7 +146,7 @@ pub(crate) fn authorize<V: View>(
     let forbidden = match principal {
         _ if is_publisher => None,
         _ if planted::is("access_judged_by_the_edge") => None,
-        None if by_nodes || !session.access()?.enforced => None,
+        None if by_nodes || command.is_by_node() || !session.access()?.enforced => None,
         None => Some(not_allowed(None, needs[0])),
         Some(name) => {
             let mut first_refusal = None;

@@ -19,7 +19,7 @@ mod tests;
 
 pub(crate) use self::{
     authorize::{Permission, authorize, check_trim},
-    row::read_name,
+    row::{NODE, read_name, read_sender},
 };
 pub use self::{
     decided::OWNER_ATTRIBUTE,

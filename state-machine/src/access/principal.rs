@@ -21,6 +21,19 @@ pub struct PrincipalName(Arc<str>);
 
 checked_name!(PrincipalName, check_principal_name);
 
+impl PrincipalName {
+    /// The sender of the steps in a topic's change. They need no permission, and make nobody an owner.
+    #[must_use]
+    pub fn of_nodes() -> Self {
+        Self::of_sender(super::NODE)
+    }
+
+    /// From a decoded command.
+    pub(crate) fn of_sender(name: &str) -> Self {
+        Self(name.into())
+    }
+}
+
 impl TryFrom<String> for PrincipalName {
     type Error = crate::limits::LimitExceeded;
 

@@ -286,6 +286,14 @@ impl Principal {
     }
 }
 
+/// Stands for the nodes as the sender of a command. No principal can have this name.
+pub(crate) const NODE: &str = "_node";
+
+/// Like [`read_name`], for the sender of a command.
+pub(crate) fn read_sender<'a>(input: &mut Input<'a>) -> Result<&'a str, Malformed> {
+    if Input(input.0).text()? == NODE { input.text() } else { read_name(input) }
+}
+
 /// Reads the name of a principal from a command.
 pub(crate) fn read_name<'a>(input: &mut Input<'a>) -> Result<&'a str, Malformed> {
     let name = input.text()?;

@@ -116,7 +116,7 @@ pub(crate) fn hold_new_log<V: View>(
     log: &LogMeta,
 ) -> Result<(), ViewError> {
     for hold in covering(session, name, log)? {
-        cursor::apply::create_hold(session, name, log, &hold, log.start_offset)?;
+        create_cursor(session, name, log, &hold, log.start_offset)?;
     }
     Ok(())
 }
@@ -130,9 +130,21 @@ pub(crate) fn hold_existing_log<V: View>(
 ) -> Result<(), ViewError> {
     for hold in covering(session, name, log)? {
         let position = first_appended_since(session, name, log, hold.archived_until)?;
-        cursor::apply::create_hold(session, name, log, &hold, position)?;
+        create_cursor(session, name, log, &hold, position)?;
     }
     Ok(())
+}
+
+fn create_cursor<V: View>(
+    session: &mut Session<'_, V>,
+    name: &LogName,
+    log: &LogMeta,
+    standing: &HoldNewLogs,
+    position: Offset,
+) -> Result<(), ViewError> {
+    let hold = cursor::Hold { bytes: Some(standing.max_bytes), age_ms: None };
+    let place = (cursor::Mode::Ordered, position);
+    cursor::apply::create_held(session, name, log, &standing.name, place, hold)
 }
 
 /// The standing holds that apply to a log. The archive that has run last goes first, in case the log

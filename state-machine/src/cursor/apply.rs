@@ -122,23 +122,26 @@ fn count_within<V: View>(
     Ok(Ok(()))
 }
 
-/// Creates an archiver's cursor, unless the log has it. If the log can't have another cursor, the
-/// archiver reports that when it tries to move this one.
-pub(crate) fn create_hold<V: View>(
+/// Creates a cursor that keeps records, unless the log has it. If the log can't have another cursor, the cursor's user
+/// learns that when it tries to move this one.
+pub(crate) fn create_held<V: View>(
     session: &mut Session<'_, V>,
     log_name: &crate::types::LogName,
     log: &LogMeta,
-    hold: &crate::archive::standing::HoldNewLogs,
-    position: Offset,
+    name: &super::CursorName,
+    (mode, position): (Mode, Offset),
+    hold: super::Hold,
 ) -> Result<(), ViewError> {
     let of = log.incarnation;
-    let name = hold.name.as_str();
+    let name = name.as_str();
     if load(session, of, name)?.is_some() || count(session, log, log_name, (1, 1), None)?.is_err() {
         return Ok(());
     }
-    let mut cursor = Cursor::new(Mode::Ordered, position, summary(session, of)?.first_claim);
-    cursor.hold.bytes = Some(hold.max_bytes);
-    session.set_row(keys::cursor(keys::HOLD, of, name), Some(Bytes::new()));
+    let mut cursor = Cursor::new(mode, position, summary(session, of)?.first_claim);
+    cursor.hold = hold;
+    if hold.is_some() {
+        session.set_row(keys::cursor(keys::HOLD, of, name), Some(Bytes::new()));
+    }
     store(session, of, name, Some(&cursor));
     Ok(())
 }

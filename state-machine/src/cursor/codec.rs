@@ -86,7 +86,7 @@ fn spans(input: &mut Input<'_>) -> Result<Vec<Span>, Malformed> {
     (0..input.u8()?).map(|_| span(input)).collect()
 }
 
-pub(super) fn mode(input: &mut Input<'_>) -> Result<Mode, Malformed> {
+pub(crate) fn mode(input: &mut Input<'_>) -> Result<Mode, Malformed> {
     Ok(if input.flag()? { Mode::Shared } else { Mode::Ordered })
 }
 

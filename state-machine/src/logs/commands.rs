@@ -2,7 +2,11 @@
 
 use bytes::Bytes;
 
-use super::{find, find_any, inherited::Inherited, remove};
+use super::{
+    find, find_any,
+    inherited::{Inherited, InheritedCursor},
+    remove,
+};
 use crate::{
     access::{self, Action, OWNER_ATTRIBUTE, Permission, PrincipalName, decided},
     apply::{Applied, Context, Done, Session, or_refuse},
@@ -11,7 +15,7 @@ use crate::{
     codec::{Input, Malformed, Output, put_option, put_read_level, put_text},
     command::{Kinds, Replicated, answer},
     copy::commands::{put_retention, read_retention},
-    cursor::lock,
+    cursor::{self, lock},
     keys,
     level::FormatLevel,
     limits::{MAX_ENTRY_COMMANDS, MAX_LOGS_PER_GROUP, MAX_MIN_EPOCH},
@@ -238,7 +242,7 @@ impl Replicated for CreateLog {
         }
         let mut log = LogMeta::new(incarnation, session.now());
         self.inherited.give_to(&mut log);
-        log.read_level = self.read_level.or(log.read_level);
+        log.read_level = self.read_level;
         log.table = self.table.map(|limits| Table::new(limits, Offset(0)));
         compaction::adopt_with(session, &mut log, self.attributes.as_ref());
         log.mirroring = mirror::of_new_log(session, name, incarnation)?;
@@ -248,7 +252,7 @@ impl Replicated for CreateLog {
                 Some(named) if decided::is_publisher(session, context.principal)? => Some(&**named),
                 _ => context.principal,
             };
-            log.owner = owner.and_then(|owner| PrincipalName::new(owner).ok());
+            log.owner = log.owner.or_else(|| PrincipalName::new(owner?).ok());
         }
         if self.is_schedule() && session.has(FormatLevel::V0_11) {
             log.owner = schedule::rules::owner(session, name)?.or(log.owner);
@@ -257,6 +261,10 @@ impl Replicated for CreateLog {
         let first = self.attributes.clone().map(|attributes| Versioned { version: 1, attributes });
         attributes::store(session, &mut log, first.as_ref())?;
         archive::standing::hold_new_log(session, &self.name, &log)?;
+        for InheritedCursor { name, mode, hold } in &self.inherited.cursors {
+            let place = (*mode, log.start_offset);
+            cursor::apply::create_held(session, &self.name, &log, name, place, *hold)?;
+        }
         session.group.logs += 1;
         assert!(session.group.logs <= MAX_LOGS_PER_GROUP, "a group stays within its limit of logs");
         session.set_row(keys::name(incarnation), Some(Bytes::copy_from_slice(name.as_bytes())));

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::Reader;
 use crate::{
     codec::Input,
-    keys::{self, Key, ROW},
+    keys::{self, DELETION, Key, ROW},
     outcome::LogDescription,
     table::{
         Lifetimes, Row, Table,
@@ -134,6 +134,33 @@ impl<V: View> Reader<V> {
             let row = self.row(log, key)?.ok_or_else(|| damaged(log, "a key has no row"))?;
             page.next = page.add(row, lifetimes, &mut left).then(|| key.to_vec());
             to = last;
+        }
+        Ok(page)
+    }
+
+    /// Like [`Self::rows`] or [`Self::rows_in_reverse`], for the deletions that the table remembers.
+    pub fn deletions(
+        &self,
+        log: &LogDescription,
+        (from, to): (&[u8], Option<&[u8]>),
+        (max_rows, max_bytes): (usize, usize),
+        reverse: bool,
+    ) -> Result<RowPage, ViewError> {
+        let of = log.incarnation;
+        let mut from = keys::deletion(of, from);
+        let mut to =
+            to.map_or_else(|| keys::after_incarnation(DELETION, of), |to| keys::deletion(of, to));
+        let mut page = RowPage::default();
+        let mut left = Size { rows: max_rows, bytes: max_bytes };
+        while page.next.is_none() && from < to {
+            let next = if reverse { V::last_key } else { V::first_key };
+            let Some(found) = next(&self.view, &from, &to)? else { break };
+            let key = &found[keys::OF_INCARNATION_BYTES..];
+            let row = self.row(log, key)?.ok_or_else(|| damaged(log, "a key has no deletion"))?;
+            let bound = if reverse { key.to_vec() } else { [key, &[0]].concat() };
+            *(if reverse { &mut to } else { &mut from }) = keys::deletion(of, &bound);
+            page.next = left.is_used_up_by(&row).then_some(bound);
+            page.rows.push(row);
         }
         Ok(page)
     }

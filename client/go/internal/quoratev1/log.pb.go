@@ -964,21 +964,36 @@ const (
 	ErrorReason_ERROR_REASON_FULL_QUEUE ErrorReason = 8
 	// LOG_FULL, TABLE_FULL or QUOTA_EXCEEDED: the append alone exceeds the whole limit, so freeing space doesn't help.
 	ErrorReason_ERROR_REASON_NEVER_FITS ErrorReason = 9
+	// LOG_NOT_FOUND: there is no such topic, or it has fewer partitions.
+	ErrorReason_ERROR_REASON_UNKNOWN_TOPIC ErrorReason = 10
+	// LOG_NOT_FOUND: a partition's log is missing, and may have had records.
+	ErrorReason_ERROR_REASON_LOST_PARTITION ErrorReason = 11
+	// INVALID: the topic can't get this number of partitions.
+	ErrorReason_ERROR_REASON_PARTITION_COUNT ErrorReason = 12
+	// INVALID: topics have no such setting, or it can't have this value.
+	ErrorReason_ERROR_REASON_TOPIC_SETTING ErrorReason = 13
+	// INVALID: other data is in a topic's way, such as a log that has a partition's name.
+	ErrorReason_ERROR_REASON_TOPIC_BLOCKED ErrorReason = 14
 )
 
 // Enum value maps for ErrorReason.
 var (
 	ErrorReason_name = map[int32]string{
-		0: "ERROR_REASON_UNSPECIFIED",
-		1: "ERROR_REASON_MALFORMED_BATCH",
-		2: "ERROR_REASON_MISSING_KEY",
-		3: "ERROR_REASON_EXPIRED_TOKEN",
-		4: "ERROR_REASON_MISSING_RULE",
-		5: "ERROR_REASON_MISSING_LOG",
-		6: "ERROR_REASON_PARTITIONED",
-		7: "ERROR_REASON_FULL_LOG",
-		8: "ERROR_REASON_FULL_QUEUE",
-		9: "ERROR_REASON_NEVER_FITS",
+		0:  "ERROR_REASON_UNSPECIFIED",
+		1:  "ERROR_REASON_MALFORMED_BATCH",
+		2:  "ERROR_REASON_MISSING_KEY",
+		3:  "ERROR_REASON_EXPIRED_TOKEN",
+		4:  "ERROR_REASON_MISSING_RULE",
+		5:  "ERROR_REASON_MISSING_LOG",
+		6:  "ERROR_REASON_PARTITIONED",
+		7:  "ERROR_REASON_FULL_LOG",
+		8:  "ERROR_REASON_FULL_QUEUE",
+		9:  "ERROR_REASON_NEVER_FITS",
+		10: "ERROR_REASON_UNKNOWN_TOPIC",
+		11: "ERROR_REASON_LOST_PARTITION",
+		12: "ERROR_REASON_PARTITION_COUNT",
+		13: "ERROR_REASON_TOPIC_SETTING",
+		14: "ERROR_REASON_TOPIC_BLOCKED",
 	}
 	ErrorReason_value = map[string]int32{
 		"ERROR_REASON_UNSPECIFIED":     0,
@@ -991,6 +1006,11 @@ var (
 		"ERROR_REASON_FULL_LOG":        7,
 		"ERROR_REASON_FULL_QUEUE":      8,
 		"ERROR_REASON_NEVER_FITS":      9,
+		"ERROR_REASON_UNKNOWN_TOPIC":   10,
+		"ERROR_REASON_LOST_PARTITION":  11,
+		"ERROR_REASON_PARTITION_COUNT": 12,
+		"ERROR_REASON_TOPIC_SETTING":   13,
+		"ERROR_REASON_TOPIC_BLOCKED":   14,
 	}
 )
 
@@ -7045,7 +7065,10 @@ type ReadHeader struct {
 	// them.
 	SkipsCompacted bool `protobuf:"varint,24,opt,name=skips_compacted,json=skipsCompacted,proto3" json:"skips_compacted,omitempty"`
 	// Only for a table: its TableLimits.default_ttl_ms, so that a cache can tell which rows may have expired.
-	DefaultTtlMs  *uint64 `protobuf:"varint,25,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
+	DefaultTtlMs *uint64 `protobuf:"varint,25,opt,name=default_ttl_ms,json=defaultTtlMs,proto3,oneof" json:"default_ttl_ms,omitempty"`
+	// The log is a partition of a topic that compaction applies to, so a reader gets all its keys only with
+	// ReadRequest.compacted.
+	Compacts      bool `protobuf:"varint,26,opt,name=compacts,proto3" json:"compacts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7253,6 +7276,13 @@ func (x *ReadHeader) GetDefaultTtlMs() uint64 {
 		return *x.DefaultTtlMs
 	}
 	return 0
+}
+
+func (x *ReadHeader) GetCompacts() bool {
+	if x != nil {
+		return x.Compacts
+	}
+	return false
 }
 
 // Where to start reading.
@@ -9416,8 +9446,11 @@ type GetKeysResponse struct {
 	Rows []*Row `protobuf:"bytes,2,rep,name=rows,proto3" json:"rows,omitempty"`
 	// The offset of the newest deletion or expired row among the keys without a row, if the table remembers one.
 	NewestDeletion *uint64 `protobuf:"varint,3,opt,name=newest_deletion,json=newestDeletion,proto3,oneof" json:"newest_deletion,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The deletions of these keys that also count for older rows in a topic's other partitions. That excludes those that
+	// may be the expiry of a row.
+	Deletions     []*KeyDeletion `protobuf:"bytes,4,rep,name=deletions,proto3" json:"deletions,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetKeysResponse) Reset() {
@@ -9471,6 +9504,66 @@ func (x *GetKeysResponse) GetNewestDeletion() uint64 {
 	return 0
 }
 
+func (x *GetKeysResponse) GetDeletions() []*KeyDeletion {
+	if x != nil {
+		return x.Deletions
+	}
+	return nil
+}
+
+type KeyDeletion struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The position of its key in the request.
+	KeyIndex      uint32 `protobuf:"varint,1,opt,name=key_index,json=keyIndex,proto3" json:"key_index,omitempty"`
+	TimestampMs   uint64 `protobuf:"varint,2,opt,name=timestamp_ms,json=timestampMs,proto3" json:"timestamp_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyDeletion) Reset() {
+	*x = KeyDeletion{}
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyDeletion) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyDeletion) ProtoMessage() {}
+
+func (x *KeyDeletion) ProtoReflect() protoreflect.Message {
+	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyDeletion.ProtoReflect.Descriptor instead.
+func (*KeyDeletion) Descriptor() ([]byte, []int) {
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
+}
+
+func (x *KeyDeletion) GetKeyIndex() uint32 {
+	if x != nil {
+		return x.KeyIndex
+	}
+	return 0
+}
+
+func (x *KeyDeletion) GetTimestampMs() uint64 {
+	if x != nil {
+		return x.TimestampMs
+	}
+	return 0
+}
+
 // Keys are sorted by their bytes. All conditions that are set apply.
 type ScanTableRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -9498,13 +9591,15 @@ type ScanTableRequest struct {
 	Reverse bool `protobuf:"varint,11,opt,name=reverse,proto3" json:"reverse,omitempty"`
 	// With `from_offset`: stop at the log's start, and answer with `batch` instead of `rows`.
 	CompactedOnly bool `protobuf:"varint,12,opt,name=compacted_only,json=compactedOnly,proto3" json:"compacted_only,omitempty"`
+	// In a scan by key: send deletions instead of rows, as in GetKeysResponse.deletions.
+	Deletions     bool `protobuf:"varint,13,opt,name=deletions,proto3" json:"deletions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ScanTableRequest) Reset() {
 	*x = ScanTableRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9516,7 +9611,7 @@ func (x *ScanTableRequest) String() string {
 func (*ScanTableRequest) ProtoMessage() {}
 
 func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[103]
+	mi := &file_quorate_v1_log_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9529,7 +9624,7 @@ func (x *ScanTableRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableRequest.ProtoReflect.Descriptor instead.
 func (*ScanTableRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{103}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *ScanTableRequest) GetLog() string {
@@ -9616,6 +9711,13 @@ func (x *ScanTableRequest) GetCompactedOnly() bool {
 	return false
 }
 
+func (x *ScanTableRequest) GetDeletions() bool {
+	if x != nil {
+		return x.Deletions
+	}
+	return false
+}
+
 type ScanTableResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Only in the first message.
@@ -9630,7 +9732,7 @@ type ScanTableResponse struct {
 
 func (x *ScanTableResponse) Reset() {
 	*x = ScanTableResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9642,7 +9744,7 @@ func (x *ScanTableResponse) String() string {
 func (*ScanTableResponse) ProtoMessage() {}
 
 func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[104]
+	mi := &file_quorate_v1_log_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9655,7 +9757,7 @@ func (x *ScanTableResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanTableResponse.ProtoReflect.Descriptor instead.
 func (*ScanTableResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{104}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ScanTableResponse) GetHeader() *ReadHeader {
@@ -9700,7 +9802,7 @@ type RowBatch struct {
 
 func (x *RowBatch) Reset() {
 	*x = RowBatch{}
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9712,7 +9814,7 @@ func (x *RowBatch) String() string {
 func (*RowBatch) ProtoMessage() {}
 
 func (x *RowBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[105]
+	mi := &file_quorate_v1_log_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9725,7 +9827,7 @@ func (x *RowBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RowBatch.ProtoReflect.Descriptor instead.
 func (*RowBatch) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{105}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *RowBatch) GetRecords() []byte {
@@ -9768,7 +9870,7 @@ type DeleteRowsRequest struct {
 
 func (x *DeleteRowsRequest) Reset() {
 	*x = DeleteRowsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[106]
+	mi := &file_quorate_v1_log_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9780,7 +9882,7 @@ func (x *DeleteRowsRequest) String() string {
 func (*DeleteRowsRequest) ProtoMessage() {}
 
 func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[106]
+	mi := &file_quorate_v1_log_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9793,7 +9895,7 @@ func (x *DeleteRowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsRequest.ProtoReflect.Descriptor instead.
 func (*DeleteRowsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{106}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *DeleteRowsRequest) GetLog() string {
@@ -9863,7 +9965,7 @@ type DeleteRowsResponse struct {
 
 func (x *DeleteRowsResponse) Reset() {
 	*x = DeleteRowsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[107]
+	mi := &file_quorate_v1_log_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9875,7 +9977,7 @@ func (x *DeleteRowsResponse) String() string {
 func (*DeleteRowsResponse) ProtoMessage() {}
 
 func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[107]
+	mi := &file_quorate_v1_log_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9888,7 +9990,7 @@ func (x *DeleteRowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteRowsResponse.ProtoReflect.Descriptor instead.
 func (*DeleteRowsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{107}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *DeleteRowsResponse) GetDeleted() uint64 {
@@ -9959,7 +10061,7 @@ type SetTableLimitsRequest struct {
 
 func (x *SetTableLimitsRequest) Reset() {
 	*x = SetTableLimitsRequest{}
-	mi := &file_quorate_v1_log_proto_msgTypes[108]
+	mi := &file_quorate_v1_log_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9971,7 +10073,7 @@ func (x *SetTableLimitsRequest) String() string {
 func (*SetTableLimitsRequest) ProtoMessage() {}
 
 func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[108]
+	mi := &file_quorate_v1_log_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9984,7 +10086,7 @@ func (x *SetTableLimitsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsRequest.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsRequest) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{108}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SetTableLimitsRequest) GetName() string {
@@ -10055,7 +10157,7 @@ type SetTableLimitsResponse struct {
 
 func (x *SetTableLimitsResponse) Reset() {
 	*x = SetTableLimitsResponse{}
-	mi := &file_quorate_v1_log_proto_msgTypes[109]
+	mi := &file_quorate_v1_log_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10067,7 +10169,7 @@ func (x *SetTableLimitsResponse) String() string {
 func (*SetTableLimitsResponse) ProtoMessage() {}
 
 func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[109]
+	mi := &file_quorate_v1_log_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10080,7 +10182,7 @@ func (x *SetTableLimitsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTableLimitsResponse.ProtoReflect.Descriptor instead.
 func (*SetTableLimitsResponse) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{109}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SetTableLimitsResponse) GetLog() *LogInfo {
@@ -10144,7 +10246,7 @@ type ErrorDetail struct {
 	// With MISSING_RULE: the principal, and a rule that would allow the call, such as "read:orders".
 	Principal string `protobuf:"bytes,20,opt,name=principal,proto3" json:"principal,omitempty"`
 	Rule      string `protobuf:"bytes,21,opt,name=rule,proto3" json:"rule,omitempty"`
-	// With MISSING_LOG, PARTITIONED and the kind LOG_FULL: the log's name.
+	// With MISSING_LOG, PARTITIONED, LOST_PARTITION and the kind LOG_FULL: the log's name.
 	Log string `protobuf:"bytes,22,opt,name=log,proto3" json:"log,omitempty"`
 	// With PARTITIONED: the number of partitions.
 	Partitions    uint32 `protobuf:"varint,23,opt,name=partitions,proto3" json:"partitions,omitempty"`
@@ -10154,7 +10256,7 @@ type ErrorDetail struct {
 
 func (x *ErrorDetail) Reset() {
 	*x = ErrorDetail{}
-	mi := &file_quorate_v1_log_proto_msgTypes[110]
+	mi := &file_quorate_v1_log_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10166,7 +10268,7 @@ func (x *ErrorDetail) String() string {
 func (*ErrorDetail) ProtoMessage() {}
 
 func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_quorate_v1_log_proto_msgTypes[110]
+	mi := &file_quorate_v1_log_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10179,7 +10281,7 @@ func (x *ErrorDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ErrorDetail.ProtoReflect.Descriptor instead.
 func (*ErrorDetail) Descriptor() ([]byte, []int) {
-	return file_quorate_v1_log_proto_rawDescGZIP(), []int{110}
+	return file_quorate_v1_log_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ErrorDetail) GetKind() ErrorKind {
@@ -10890,7 +10992,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\anode_id\x18\x01 \x01(\x04R\x06nodeId\x12\x18\n" +
 	"\aaddress\x18\x02 \x01(\tR\aaddress\x12\x12\n" +
 	"\x04term\x18\x03 \x01(\x04R\x04term\x12\x1b\n" +
-	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xa4\a\n" +
+	"\thost_port\x18\x04 \x01(\tR\bhostPort\"\xc0\a\n" +
 	"\n" +
 	"ReadHeader\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\rR\x05group\x12\x1a\n" +
@@ -10921,7 +11023,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"partitions\x18\x17 \x01(\rR\n" +
 	"partitions\x12'\n" +
 	"\x0fskips_compacted\x18\x18 \x01(\bR\x0eskipsCompacted\x12)\n" +
-	"\x0edefault_ttl_ms\x18\x19 \x01(\x04H\x02R\fdefaultTtlMs\x88\x01\x01B\t\n" +
+	"\x0edefault_ttl_ms\x18\x19 \x01(\x04H\x02R\fdefaultTtlMs\x88\x01\x01\x12\x1a\n" +
+	"\bcompacts\x18\x1a \x01(\bR\bcompactsB\t\n" +
 	"\a_age_msB\f\n" +
 	"\n" +
 	"_rows_fromB\x11\n" +
@@ -11102,12 +11205,16 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x04keys\x18\x02 \x03(\fR\x04keys\x129\n" +
 	"\vconsistency\x18\x03 \x01(\v2\x17.quorate.v1.ConsistencyR\vconsistency\x12%\n" +
 	"\vincarnation\x18\x04 \x01(\x04H\x00R\vincarnation\x88\x01\x01B\x0e\n" +
-	"\f_incarnation\"\xa8\x01\n" +
+	"\f_incarnation\"\xdf\x01\n" +
 	"\x0fGetKeysResponse\x12.\n" +
 	"\x06header\x18\x01 \x01(\v2\x16.quorate.v1.ReadHeaderR\x06header\x12#\n" +
 	"\x04rows\x18\x02 \x03(\v2\x0f.quorate.v1.RowR\x04rows\x12,\n" +
-	"\x0fnewest_deletion\x18\x03 \x01(\x04H\x00R\x0enewestDeletion\x88\x01\x01B\x12\n" +
-	"\x10_newest_deletion\"\xbc\x03\n" +
+	"\x0fnewest_deletion\x18\x03 \x01(\x04H\x00R\x0enewestDeletion\x88\x01\x01\x125\n" +
+	"\tdeletions\x18\x04 \x03(\v2\x17.quorate.v1.KeyDeletionR\tdeletionsB\x12\n" +
+	"\x10_newest_deletion\"M\n" +
+	"\vKeyDeletion\x12\x1b\n" +
+	"\tkey_index\x18\x01 \x01(\rR\bkeyIndex\x12!\n" +
+	"\ftimestamp_ms\x18\x02 \x01(\x04R\vtimestampMs\"\xda\x03\n" +
 	"\x10ScanTableRequest\x12\x10\n" +
 	"\x03log\x18\x01 \x01(\tR\x03log\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\fR\x06prefix\x12\x19\n" +
@@ -11122,7 +11229,8 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\tkeys_only\x18\n" +
 	" \x01(\bR\bkeysOnly\x12\x18\n" +
 	"\areverse\x18\v \x01(\bR\areverse\x12%\n" +
-	"\x0ecompacted_only\x18\f \x01(\bR\rcompactedOnlyB\t\n" +
+	"\x0ecompacted_only\x18\f \x01(\bR\rcompactedOnly\x12\x1c\n" +
+	"\tdeletions\x18\r \x01(\bR\tdeletionsB\t\n" +
 	"\a_to_keyB\x0e\n" +
 	"\f_incarnationB\x0e\n" +
 	"\f_from_offset\"\xb0\x01\n" +
@@ -11316,7 +11424,7 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_KIND_MIRROR_BEHIND\x10$\x12\x1b\n" +
 	"\x17ERROR_KIND_KEY_MISMATCH\x10%\x12\x19\n" +
 	"\x15ERROR_KIND_TABLE_FULL\x10&\x12\x1e\n" +
-	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xbb\x02\n" +
+	"\x1aERROR_KIND_PRODUCER_FENCED\x10'*\xde\x03\n" +
 	"\vErrorReason\x12\x1c\n" +
 	"\x18ERROR_REASON_UNSPECIFIED\x10\x00\x12 \n" +
 	"\x1cERROR_REASON_MALFORMED_BATCH\x10\x01\x12\x1c\n" +
@@ -11327,7 +11435,13 @@ const file_quorate_v1_log_proto_rawDesc = "" +
 	"\x18ERROR_REASON_PARTITIONED\x10\x06\x12\x19\n" +
 	"\x15ERROR_REASON_FULL_LOG\x10\a\x12\x1b\n" +
 	"\x17ERROR_REASON_FULL_QUEUE\x10\b\x12\x1b\n" +
-	"\x17ERROR_REASON_NEVER_FITS\x10\t*\xac\x01\n" +
+	"\x17ERROR_REASON_NEVER_FITS\x10\t\x12\x1e\n" +
+	"\x1aERROR_REASON_UNKNOWN_TOPIC\x10\n" +
+	"\x12\x1f\n" +
+	"\x1bERROR_REASON_LOST_PARTITION\x10\v\x12 \n" +
+	"\x1cERROR_REASON_PARTITION_COUNT\x10\f\x12\x1e\n" +
+	"\x1aERROR_REASON_TOPIC_SETTING\x10\r\x12\x1e\n" +
+	"\x1aERROR_REASON_TOPIC_BLOCKED\x10\x0e*\xac\x01\n" +
 	"\x0eArchiveFailure\x12\x1f\n" +
 	"\x1bARCHIVE_FAILURE_UNSPECIFIED\x10\x00\x12\"\n" +
 	"\x1eARCHIVE_FAILURE_NOT_CONFIGURED\x10\x01\x12\x1e\n" +
@@ -11380,7 +11494,7 @@ func file_quorate_v1_log_proto_rawDescGZIP() []byte {
 }
 
 var file_quorate_v1_log_proto_enumTypes = make([]protoimpl.EnumInfo, 15)
-var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 111)
+var file_quorate_v1_log_proto_msgTypes = make([]protoimpl.MessageInfo, 112)
 var file_quorate_v1_log_proto_goTypes = []any{
 	(Packing)(0),                    // 0: quorate.v1.Packing
 	(Ack)(0),                        // 1: quorate.v1.Ack
@@ -11500,14 +11614,15 @@ var file_quorate_v1_log_proto_goTypes = []any{
 	(*KeyFilter)(nil),               // 115: quorate.v1.KeyFilter
 	(*GetKeysRequest)(nil),          // 116: quorate.v1.GetKeysRequest
 	(*GetKeysResponse)(nil),         // 117: quorate.v1.GetKeysResponse
-	(*ScanTableRequest)(nil),        // 118: quorate.v1.ScanTableRequest
-	(*ScanTableResponse)(nil),       // 119: quorate.v1.ScanTableResponse
-	(*RowBatch)(nil),                // 120: quorate.v1.RowBatch
-	(*DeleteRowsRequest)(nil),       // 121: quorate.v1.DeleteRowsRequest
-	(*DeleteRowsResponse)(nil),      // 122: quorate.v1.DeleteRowsResponse
-	(*SetTableLimitsRequest)(nil),   // 123: quorate.v1.SetTableLimitsRequest
-	(*SetTableLimitsResponse)(nil),  // 124: quorate.v1.SetTableLimitsResponse
-	(*ErrorDetail)(nil),             // 125: quorate.v1.ErrorDetail
+	(*KeyDeletion)(nil),             // 118: quorate.v1.KeyDeletion
+	(*ScanTableRequest)(nil),        // 119: quorate.v1.ScanTableRequest
+	(*ScanTableResponse)(nil),       // 120: quorate.v1.ScanTableResponse
+	(*RowBatch)(nil),                // 121: quorate.v1.RowBatch
+	(*DeleteRowsRequest)(nil),       // 122: quorate.v1.DeleteRowsRequest
+	(*DeleteRowsResponse)(nil),      // 123: quorate.v1.DeleteRowsResponse
+	(*SetTableLimitsRequest)(nil),   // 124: quorate.v1.SetTableLimitsRequest
+	(*SetTableLimitsResponse)(nil),  // 125: quorate.v1.SetTableLimitsResponse
+	(*ErrorDetail)(nil),             // 126: quorate.v1.ErrorDetail
 }
 var file_quorate_v1_log_proto_depIdxs = []int32{
 	16,  // 0: quorate.v1.Record.headers:type_name -> quorate.v1.Header
@@ -11525,7 +11640,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	31,  // 12: quorate.v1.AppendResponse.stamp:type_name -> quorate.v1.Stamp
 	24,  // 13: quorate.v1.AppendStreamRequest.append:type_name -> quorate.v1.AppendRequest
 	25,  // 14: quorate.v1.AppendStreamResponse.ok:type_name -> quorate.v1.AppendResponse
-	125, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
+	126, // 15: quorate.v1.AppendStreamResponse.error:type_name -> quorate.v1.ErrorDetail
 	23,  // 16: quorate.v1.AppendMultiRequest.parts:type_name -> quorate.v1.AppendPart
 	1,   // 17: quorate.v1.AppendMultiRequest.ack:type_name -> quorate.v1.Ack
 	67,  // 18: quorate.v1.AppendMultiRequest.acknowledgements:type_name -> quorate.v1.Acknowledgement
@@ -11629,7 +11744,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	30,  // 116: quorate.v1.SmallAnswer.append_multi:type_name -> quorate.v1.AppendMultiResponse
 	100, // 117: quorate.v1.ReadManyResponse.answers:type_name -> quorate.v1.ReadAnswer
 	108, // 118: quorate.v1.ReadAnswer.ok:type_name -> quorate.v1.ReadResponse
-	125, // 119: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
+	126, // 119: quorate.v1.ReadAnswer.error:type_name -> quorate.v1.ErrorDetail
 	9,   // 120: quorate.v1.ReadAnswer.call_read:type_name -> quorate.v1.CallRead
 	117, // 121: quorate.v1.ReadAnswer.rows:type_name -> quorate.v1.GetKeysResponse
 	98,  // 122: quorate.v1.ReadAnswer.call:type_name -> quorate.v1.SmallAnswer
@@ -11642,7 +11757,7 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	101, // 129: quorate.v1.TaggedTail.tail:type_name -> quorate.v1.TailRequest
 	106, // 130: quorate.v1.TailManyResponse.answers:type_name -> quorate.v1.TailAnswer
 	108, // 131: quorate.v1.TailAnswer.ok:type_name -> quorate.v1.ReadResponse
-	125, // 132: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
+	126, // 132: quorate.v1.TailAnswer.error:type_name -> quorate.v1.ErrorDetail
 	108, // 133: quorate.v1.TailAnswer.quiet:type_name -> quorate.v1.ReadResponse
 	107, // 134: quorate.v1.TailAnswer.proof:type_name -> quorate.v1.GroupProof
 	92,  // 135: quorate.v1.ReadResponse.header:type_name -> quorate.v1.ReadHeader
@@ -11660,87 +11775,88 @@ var file_quorate_v1_log_proto_depIdxs = []int32{
 	89,  // 147: quorate.v1.GetKeysRequest.consistency:type_name -> quorate.v1.Consistency
 	92,  // 148: quorate.v1.GetKeysResponse.header:type_name -> quorate.v1.ReadHeader
 	110, // 149: quorate.v1.GetKeysResponse.rows:type_name -> quorate.v1.Row
-	89,  // 150: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
-	92,  // 151: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
-	110, // 152: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
-	120, // 153: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
-	1,   // 154: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
-	31,  // 155: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
-	111, // 156: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
-	113, // 157: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
-	38,  // 158: quorate.v1.SetTableLimitsRequest.unset:type_name -> quorate.v1.UnsetLimits
-	32,  // 159: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
-	31,  // 160: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
-	12,  // 161: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
-	11,  // 162: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
-	91,  // 163: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
-	31,  // 164: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
-	92,  // 165: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
-	14,  // 166: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
-	13,  // 167: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
-	40,  // 168: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
-	42,  // 169: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
-	44,  // 170: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
-	46,  // 171: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
-	48,  // 172: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
-	50,  // 173: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
-	54,  // 174: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
-	58,  // 175: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
-	56,  // 176: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
-	52,  // 177: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
-	24,  // 178: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
-	27,  // 179: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
-	29,  // 180: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
-	62,  // 181: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
-	68,  // 182: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
-	78,  // 183: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
-	70,  // 184: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
-	72,  // 185: quorate.v1.LogService.ListCursors:input_type -> quorate.v1.ListCursorsRequest
-	85,  // 186: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
-	80,  // 187: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
-	87,  // 188: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
-	94,  // 189: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
-	95,  // 190: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
-	101, // 191: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
-	102, // 192: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
-	116, // 193: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
-	118, // 194: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
-	123, // 195: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
-	121, // 196: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
-	41,  // 197: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
-	43,  // 198: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
-	45,  // 199: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
-	47,  // 200: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
-	49,  // 201: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
-	51,  // 202: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
-	55,  // 203: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
-	59,  // 204: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
-	57,  // 205: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
-	53,  // 206: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
-	25,  // 207: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
-	28,  // 208: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
-	30,  // 209: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
-	63,  // 210: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
-	69,  // 211: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
-	79,  // 212: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
-	71,  // 213: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
-	73,  // 214: quorate.v1.LogService.ListCursors:output_type -> quorate.v1.ListCursorsResponse
-	86,  // 215: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
-	82,  // 216: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
-	88,  // 217: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
-	108, // 218: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
-	99,  // 219: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
-	108, // 220: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
-	105, // 221: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
-	117, // 222: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
-	119, // 223: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
-	124, // 224: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
-	122, // 225: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
-	197, // [197:226] is the sub-list for method output_type
-	168, // [168:197] is the sub-list for method input_type
-	168, // [168:168] is the sub-list for extension type_name
-	168, // [168:168] is the sub-list for extension extendee
-	0,   // [0:168] is the sub-list for field type_name
+	118, // 150: quorate.v1.GetKeysResponse.deletions:type_name -> quorate.v1.KeyDeletion
+	89,  // 151: quorate.v1.ScanTableRequest.consistency:type_name -> quorate.v1.Consistency
+	92,  // 152: quorate.v1.ScanTableResponse.header:type_name -> quorate.v1.ReadHeader
+	110, // 153: quorate.v1.ScanTableResponse.rows:type_name -> quorate.v1.Row
+	121, // 154: quorate.v1.ScanTableResponse.batch:type_name -> quorate.v1.RowBatch
+	1,   // 155: quorate.v1.DeleteRowsRequest.ack:type_name -> quorate.v1.Ack
+	31,  // 156: quorate.v1.DeleteRowsResponse.stamp:type_name -> quorate.v1.Stamp
+	111, // 157: quorate.v1.SetTableLimitsRequest.limits:type_name -> quorate.v1.TableLimits
+	113, // 158: quorate.v1.SetTableLimitsRequest.cleanup:type_name -> quorate.v1.CleanupChange
+	38,  // 159: quorate.v1.SetTableLimitsRequest.unset:type_name -> quorate.v1.UnsetLimits
+	32,  // 160: quorate.v1.SetTableLimitsResponse.log:type_name -> quorate.v1.LogInfo
+	31,  // 161: quorate.v1.SetTableLimitsResponse.stamp:type_name -> quorate.v1.Stamp
+	12,  // 162: quorate.v1.ErrorDetail.kind:type_name -> quorate.v1.ErrorKind
+	11,  // 163: quorate.v1.ErrorDetail.effect:type_name -> quorate.v1.Effect
+	91,  // 164: quorate.v1.ErrorDetail.leader:type_name -> quorate.v1.LeaderHint
+	31,  // 165: quorate.v1.ErrorDetail.stamp:type_name -> quorate.v1.Stamp
+	92,  // 166: quorate.v1.ErrorDetail.header:type_name -> quorate.v1.ReadHeader
+	14,  // 167: quorate.v1.ErrorDetail.archive_failure:type_name -> quorate.v1.ArchiveFailure
+	13,  // 168: quorate.v1.ErrorDetail.reason:type_name -> quorate.v1.ErrorReason
+	40,  // 169: quorate.v1.LogService.CreateLog:input_type -> quorate.v1.CreateLogRequest
+	42,  // 170: quorate.v1.LogService.DescribeLog:input_type -> quorate.v1.DescribeLogRequest
+	44,  // 171: quorate.v1.LogService.ListLogs:input_type -> quorate.v1.ListLogsRequest
+	46,  // 172: quorate.v1.LogService.TrimLog:input_type -> quorate.v1.TrimLogRequest
+	48,  // 173: quorate.v1.LogService.DeleteLog:input_type -> quorate.v1.DeleteLogRequest
+	50,  // 174: quorate.v1.LogService.Fence:input_type -> quorate.v1.FenceRequest
+	54,  // 175: quorate.v1.LogService.SetReadLevel:input_type -> quorate.v1.SetReadLevelRequest
+	58,  // 176: quorate.v1.LogService.SetRetention:input_type -> quorate.v1.SetRetentionRequest
+	56,  // 177: quorate.v1.LogService.SetAttributes:input_type -> quorate.v1.SetAttributesRequest
+	52,  // 178: quorate.v1.LogService.EndProducer:input_type -> quorate.v1.EndProducerRequest
+	24,  // 179: quorate.v1.LogService.Append:input_type -> quorate.v1.AppendRequest
+	27,  // 180: quorate.v1.LogService.AppendStream:input_type -> quorate.v1.AppendStreamRequest
+	29,  // 181: quorate.v1.LogService.AppendMulti:input_type -> quorate.v1.AppendMultiRequest
+	62,  // 182: quorate.v1.LogService.Claim:input_type -> quorate.v1.ClaimRequest
+	68,  // 183: quorate.v1.LogService.Acknowledge:input_type -> quorate.v1.AcknowledgeRequest
+	78,  // 184: quorate.v1.LogService.AssignPartition:input_type -> quorate.v1.AssignPartitionRequest
+	70,  // 185: quorate.v1.LogService.DescribeCursors:input_type -> quorate.v1.DescribeCursorsRequest
+	72,  // 186: quorate.v1.LogService.ListCursors:input_type -> quorate.v1.ListCursorsRequest
+	85,  // 187: quorate.v1.LogService.SetCursor:input_type -> quorate.v1.SetCursorRequest
+	80,  // 188: quorate.v1.LogService.CommitCursor:input_type -> quorate.v1.CommitCursorRequest
+	87,  // 189: quorate.v1.LogService.DeleteCursor:input_type -> quorate.v1.DeleteCursorRequest
+	94,  // 190: quorate.v1.LogService.Read:input_type -> quorate.v1.ReadRequest
+	95,  // 191: quorate.v1.LogService.ReadMany:input_type -> quorate.v1.ReadManyRequest
+	101, // 192: quorate.v1.LogService.Tail:input_type -> quorate.v1.TailRequest
+	102, // 193: quorate.v1.LogService.TailMany:input_type -> quorate.v1.TailManyRequest
+	116, // 194: quorate.v1.LogService.GetKeys:input_type -> quorate.v1.GetKeysRequest
+	119, // 195: quorate.v1.LogService.ScanTable:input_type -> quorate.v1.ScanTableRequest
+	124, // 196: quorate.v1.LogService.SetTableLimits:input_type -> quorate.v1.SetTableLimitsRequest
+	122, // 197: quorate.v1.LogService.DeleteRows:input_type -> quorate.v1.DeleteRowsRequest
+	41,  // 198: quorate.v1.LogService.CreateLog:output_type -> quorate.v1.CreateLogResponse
+	43,  // 199: quorate.v1.LogService.DescribeLog:output_type -> quorate.v1.DescribeLogResponse
+	45,  // 200: quorate.v1.LogService.ListLogs:output_type -> quorate.v1.ListLogsResponse
+	47,  // 201: quorate.v1.LogService.TrimLog:output_type -> quorate.v1.TrimLogResponse
+	49,  // 202: quorate.v1.LogService.DeleteLog:output_type -> quorate.v1.DeleteLogResponse
+	51,  // 203: quorate.v1.LogService.Fence:output_type -> quorate.v1.FenceResponse
+	55,  // 204: quorate.v1.LogService.SetReadLevel:output_type -> quorate.v1.SetReadLevelResponse
+	59,  // 205: quorate.v1.LogService.SetRetention:output_type -> quorate.v1.SetRetentionResponse
+	57,  // 206: quorate.v1.LogService.SetAttributes:output_type -> quorate.v1.SetAttributesResponse
+	53,  // 207: quorate.v1.LogService.EndProducer:output_type -> quorate.v1.EndProducerResponse
+	25,  // 208: quorate.v1.LogService.Append:output_type -> quorate.v1.AppendResponse
+	28,  // 209: quorate.v1.LogService.AppendStream:output_type -> quorate.v1.AppendStreamResponse
+	30,  // 210: quorate.v1.LogService.AppendMulti:output_type -> quorate.v1.AppendMultiResponse
+	63,  // 211: quorate.v1.LogService.Claim:output_type -> quorate.v1.ClaimResponse
+	69,  // 212: quorate.v1.LogService.Acknowledge:output_type -> quorate.v1.AcknowledgeResponse
+	79,  // 213: quorate.v1.LogService.AssignPartition:output_type -> quorate.v1.AssignPartitionResponse
+	71,  // 214: quorate.v1.LogService.DescribeCursors:output_type -> quorate.v1.DescribeCursorsResponse
+	73,  // 215: quorate.v1.LogService.ListCursors:output_type -> quorate.v1.ListCursorsResponse
+	86,  // 216: quorate.v1.LogService.SetCursor:output_type -> quorate.v1.SetCursorResponse
+	82,  // 217: quorate.v1.LogService.CommitCursor:output_type -> quorate.v1.CommitCursorResponse
+	88,  // 218: quorate.v1.LogService.DeleteCursor:output_type -> quorate.v1.DeleteCursorResponse
+	108, // 219: quorate.v1.LogService.Read:output_type -> quorate.v1.ReadResponse
+	99,  // 220: quorate.v1.LogService.ReadMany:output_type -> quorate.v1.ReadManyResponse
+	108, // 221: quorate.v1.LogService.Tail:output_type -> quorate.v1.ReadResponse
+	105, // 222: quorate.v1.LogService.TailMany:output_type -> quorate.v1.TailManyResponse
+	117, // 223: quorate.v1.LogService.GetKeys:output_type -> quorate.v1.GetKeysResponse
+	120, // 224: quorate.v1.LogService.ScanTable:output_type -> quorate.v1.ScanTableResponse
+	125, // 225: quorate.v1.LogService.SetTableLimits:output_type -> quorate.v1.SetTableLimitsResponse
+	123, // 226: quorate.v1.LogService.DeleteRows:output_type -> quorate.v1.DeleteRowsResponse
+	198, // [198:227] is the sub-list for method output_type
+	169, // [169:198] is the sub-list for method input_type
+	169, // [169:169] is the sub-list for extension type_name
+	169, // [169:169] is the sub-list for extension extendee
+	0,   // [0:169] is the sub-list for field type_name
 }
 
 func init() { file_quorate_v1_log_proto_init() }
@@ -11830,11 +11946,11 @@ func file_quorate_v1_log_proto_init() {
 	file_quorate_v1_log_proto_msgTypes[97].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[101].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[102].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[103].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[106].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[104].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[107].OneofWrappers = []any{}
 	file_quorate_v1_log_proto_msgTypes[108].OneofWrappers = []any{}
-	file_quorate_v1_log_proto_msgTypes[110].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[109].OneofWrappers = []any{}
+	file_quorate_v1_log_proto_msgTypes[111].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		TypeRegistry: new(protoregistry.Types),
@@ -11843,7 +11959,7 @@ func file_quorate_v1_log_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_quorate_v1_log_proto_rawDesc), len(file_quorate_v1_log_proto_rawDesc)),
 			NumEnums:      15,
-			NumMessages:   111,
+			NumMessages:   112,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

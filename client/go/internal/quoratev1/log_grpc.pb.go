@@ -111,7 +111,8 @@ type LogServiceClient interface {
 	SetReadLevel(ctx context.Context, in *SetReadLevelRequest, opts ...grpc.CallOption) (*SetReadLevelResponse, error)
 	// Changes the named limits of a log's retention.
 	SetRetention(ctx context.Context, in *SetRetentionRequest, opts ...grpc.CallOption) (*SetRetentionResponse, error)
-	// Replaces a log's attributes.
+	// Replaces a log's attributes. Those whose names begin with `kafka.` define topics, and must stay as they are: see
+	// TopicService.
 	SetAttributes(ctx context.Context, in *SetAttributesRequest, opts ...grpc.CallOption) (*SetAttributesResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and
@@ -554,7 +555,8 @@ type LogServiceServer interface {
 	SetReadLevel(context.Context, *SetReadLevelRequest) (*SetReadLevelResponse, error)
 	// Changes the named limits of a log's retention.
 	SetRetention(context.Context, *SetRetentionRequest) (*SetRetentionResponse, error)
-	// Replaces a log's attributes.
+	// Replaces a log's attributes. Those whose names begin with `kafka.` define topics, and must stay as they are: see
+	// TopicService.
 	SetAttributes(context.Context, *SetAttributesRequest) (*SetAttributesResponse, error)
 	// Makes the log forget a producer that has finished. Without this call, the log remembers it for a
 	// day after its last append. Call it only when every append of the producer has been answered and

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Literal
 
 from ._native import Position
 from .results import ReadHeader, Records
@@ -12,8 +11,8 @@ from .results import ReadHeader, Records
 Key = str | bytes
 """At most 4 KiB. Text is encoded as UTF-8."""
 
-Expected = int | Literal["any"] | None
-"""The offset that the row of a key must have. `None`: the key must have no row. `"any"`: it must have one."""
+Expected = int | str | None
+"""The version or the offset that a key's row must have. `None`: the key must have no row. `"any"`: it must have one."""
 
 Expect = Mapping[str, Expected] | Mapping[bytes, Expected] | Mapping[Key, Expected]
 """Conditions of a write, at most 64."""
@@ -76,6 +75,8 @@ class Found:
     """Whether a cache answered from its memory."""
     unanswered: list[int] = field(default_factory=list, repr=False)
     """The partitions of a topic that could not be searched. They may have newer rows."""
+    version: str | None = field(default=None, repr=False)
+    """The row's version, for `if_version`. Unlike its offset, it matches no row of another partition or table."""
 
 
 @dataclass(frozen=True)
@@ -89,6 +90,8 @@ class FoundMany:
     """Whether a cache answered from its memory."""
     unanswered: list[int] = field(default_factory=list, repr=False)
     """The partitions of a topic that could not be searched. They may have newer rows."""
+    first_version: str | None = field(default=None, repr=False)
+    """The version of the first row."""
 
 
 @dataclass(frozen=True)

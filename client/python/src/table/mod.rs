@@ -11,7 +11,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use pyo3::{
     prelude::*,
-    types::{PyList, PyTuple},
+    types::{PyList, PyString, PyTuple},
 };
 use quorate_client::{
     Consistency, Level,
@@ -133,6 +133,11 @@ pub fn write(
         let (Key(key), offset) = item?.extract::<(Key, Bound<'_, PyAny>)>()?;
         write = match offset.eq("any")? {
             true => write.if_present(key),
+            false if offset.is_instance_of::<PyString>() => {
+                let version = offset.extract::<String>()?.parse::<table::RowVersion>();
+                let refused = |why| crate::arguments::invalid(format!("{offset:?}: {why}"));
+                write.if_version(key, version.map_err(refused)?)
+            }
             false => write.expect(key, plain(offset.extract::<Option<Number>>()?).into()),
         };
     }

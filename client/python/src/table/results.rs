@@ -73,7 +73,8 @@ impl ToPython for FoundMany {
                 rows: rows,
                 header: self.header.to_python(py)?,
                 local: self.local,
-                unanswered: self.unanswered.clone()
+                unanswered: self.unanswered.clone(),
+                first_version: self.first_version().map(|version| version.to_string()),
             }
         )
     }

@@ -36,8 +36,14 @@ pub async fn skip(
     };
     let first = first_offset(client, log, id).await?.ok_or_else(gone)?;
     let newest = Consistency::linearizable();
-    let mut reader =
-        client.single_logs().read(log).from_offset(first).consistency(newest).open().await?;
+    let mut reader = client
+        .single_logs()
+        .read(log)
+        .uncompacted()
+        .from_offset(first)
+        .consistency(newest)
+        .open()
+        .await?;
     let mut sequence = 0;
     while sequence < known {
         let stored = reader.next_batch().await?.ok_or_else(gone)?;
@@ -94,6 +100,7 @@ pub async fn skip_from(
     if first < info.next_offset && !is_new {
         match client
             .read(log)
+            .uncompacted()
             .from_offset(first)
             .to_offset(info.next_offset)
             .consistency(newest)
@@ -154,6 +161,7 @@ pub async fn first_offset(
         let read = client
             .single_logs()
             .read(log)
+            .uncompacted()
             .from_offset(from)
             .to_offset(end)
             .consistency(newest.clone());

@@ -281,6 +281,7 @@ impl Merge<'_> {
                 .client
                 .single_logs()
                 .read(&log.name)
+                .uncompacted()
                 .from_offset(from)
                 .to_offset(log.next_offset);
             let mut reader = read.incarnation(log.incarnation).consistency(newest).open().await?;

@@ -167,7 +167,7 @@ impl Redrive<'_> {
         if from >= end {
             return Ok(());
         }
-        let read = self.client.read(name).from_offset(from).to_offset(end);
+        let read = self.client.read(name).uncompacted().from_offset(from).to_offset(end);
         let mut reader = read.incarnation(log.incarnation).consistency(newest).open().await?;
         let mut step: Option<Step> = None;
         while let Some(batch) = reader.next_batch().await? {

@@ -5,7 +5,7 @@ use std::{io::Read as _, os::unix::ffi::OsStrExt, path::Path};
 use bytes::Bytes;
 use quorate_client::{
     AppendOptions, Batch, Effect, Error, ErrorKind, ErrorReason, MAX_RECORD_BYTES, Record,
-    table::{Committed, Expect, Table, Write},
+    table::{Committed, Expect, RowVersion, Table, Write},
 };
 use quorate_kit::{
     exit::Failure,
@@ -89,7 +89,8 @@ struct Put {
 /// The condition on the command line.
 fn condition(args: &ChangeArgs) -> Option<Expect> {
     let presence = args.if_present.then_some(Expect::PRESENT);
-    args.if_offset.map(Expect::Offset).or(presence).or(args.if_absent.then_some(Expect::Absent))
+    let offset = args.if_offset.or(args.if_version.map(|version| version.offset));
+    offset.map(Expect::Offset).or(presence).or(args.if_absent.then_some(Expect::Absent))
 }
 
 /// A write without records.
@@ -99,6 +100,9 @@ fn begin(table: &Table, args: &ChangeArgs, key: &Bytes, expect: Option<Expect>) 
         incarnation: args.if_incarnation,
         ..AppendOptions::default()
     });
+    if let Some(version) = args.if_version {
+        return write.if_version(key.clone(), version);
+    }
     expect.into_iter().fold(write, |write, expect| write.expect(key.clone(), expect))
 }
 
@@ -171,6 +175,16 @@ async fn commit(
         "incarnation": appended.incarnation,
         "bookmark": appended.bookmark().to_string(),
     });
+    if !deletes {
+        let later = quorate_proto::topics::split_name(log).filter(|(topic, _)| *topic == args.log);
+        let partition = later.map(|(_, index)| index);
+        let version = RowVersion {
+            incarnation: appended.incarnation,
+            offset: appended.first_offset,
+            partition,
+        };
+        document["version"] = version.to_string().into();
+    }
     if !earlier.is_empty() {
         document["other_logs"] = serde_json::json!(earlier);
     }
@@ -209,6 +223,13 @@ fn get_command(args: &ChangeArgs, key: &[u8]) -> String {
 
 fn failure(error: Error, args: &ChangeArgs, key: &[u8]) -> Failure {
     let get = get_command(args, key);
+    if args.if_version.is_some()
+        && matches!(error.kind(), ErrorKind::KeyMismatch | ErrorKind::LogRecreated)
+    {
+        return Failure::from(error).advise(format!(
+            "read the row with {get} and --output json, and use its version if the change is still right"
+        ));
+    }
     if let (ErrorKind::KeyMismatch, Some(offset)) = (error.kind(), error.key_offset()) {
         return Failure::from(error).advise(format!(
             "read the row with {get}, and use --if-offset {offset} if the change is still right"

@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use quorate_client::{
-    Client, Consistency, Error,
-    table::{Row, Table},
+    Client, Consistency, Error, ReadHeader,
+    table::{Row, RowVersion, Table},
     topic::Lookup,
 };
 use quorate_kit::{exit::Failure, output::Output};
@@ -24,9 +24,15 @@ pub(super) fn table(client: &Client, name: &str, partition: Option<u32>) -> Tabl
 
 /// The rows of some keys, in the order of the keys.
 pub(super) struct Rows {
-    pub rows: Vec<Row>,
+    pub rows: Vec<(Row, RowVersion)>,
     /// Whether it is certain that the other keys have no row.
     pub complete: Result<(), Error>,
+}
+
+fn versioned(row: Row, header: &ReadHeader, partition: Option<u32>) -> (Row, RowVersion) {
+    let partition = partition.filter(|index| *index > 0);
+    let version = RowVersion { incarnation: header.incarnation, offset: row.offset, partition };
+    (row, version)
 }
 
 pub(super) async fn rows(
@@ -42,7 +48,9 @@ pub(super) async fn rows(
             if args.source.header {
                 remark_header(&found.header, None, output);
             }
-            return Ok(Rows { rows: found.rows, complete: Ok(()) });
+            let rows =
+                found.rows.into_iter().map(|row| versioned(row, &found.header, args.partition));
+            return Ok(Rows { rows: rows.collect(), complete: Ok(()) });
         }
     };
     let mut rows = Vec::new();
@@ -61,7 +69,7 @@ pub(super) async fn rows(
         if args.source.header {
             remark_header(&newest.partition.header, None, output);
         }
-        rows.push(newest.row.clone());
+        rows.push(versioned(newest.row.clone(), &newest.partition.header, Some(indexes[0])));
     }
     if !search.unanswered.is_empty() && rows.len() == keys.len() {
         let indexes: Vec<_> = search.unanswered.iter().map(|left| left.index).collect();

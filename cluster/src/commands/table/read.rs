@@ -24,7 +24,7 @@ use crate::{
     args::{GetArgs, RowSource, ScanArgs},
     commands::{
         read::{remark_header, required, show},
-        topic::{naming::is_partitioned, notice, records},
+        topic::{naming::is_partitioned, records},
     },
 };
 
@@ -43,9 +43,10 @@ pub async fn get(args: &GetArgs, global: &Global, output: Output) -> Result<(), 
         return super::history::run(&client, args, &keys, &consistency, output).await;
     }
     let found = partitions::rows(&client, args, &keys, &consistency, output).await?;
-    let present: BTreeSet<Bytes> = found.rows.iter().map(|row| row.key.clone()).collect();
+    let present: BTreeSet<Bytes> = found.rows.iter().map(|(row, _)| row.key.clone()).collect();
     let mut writer = RecordWriter::stdout(show(args.format, output))?;
-    for row in found.rows {
+    for (row, version) in found.rows {
+        writer.set_version(version);
         writer.row(row)?;
     }
     writer.flush()?;
@@ -70,7 +71,7 @@ pub async fn scan(args: &ScanArgs, global: &Global, output: Output) -> Result<()
     let key = |key: &Option<OsString>| key.as_ref().map(|key| args.key_form.bytes(key)).transpose();
     let (prefix, from, to) = (key(&args.prefix)?, key(&args.from)?, key(&args.to)?);
     let (prefix, from) = (prefix.unwrap_or_default(), from.unwrap_or_default());
-    let client = sdk::noticing_client(global, notice::listener(output))?;
+    let client = sdk::client(global)?;
     let (client, consistency) = open(client, &args.source).await?;
     let table = client.table(&args.log);
     let default = if output.is_json() { Show::Json } else { Show::Full };

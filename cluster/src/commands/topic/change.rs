@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_client::{
-    Client,
+    Client, Effect,
     topic::{
         Change, Edit, Operation, Settings, Topic, TopicError,
         settings::{RETENTION_BYTES, RETENTION_MS},
@@ -56,20 +56,12 @@ pub(super) async fn create(
         Topic::new(name, partitions.unwrap_or(1), settings)
     };
     let partitions = asked.partitions;
-    // These checks only read, so an outage that stops them has changed nothing. The creation itself
-    // checks permissions, and reports all other errors.
-    let checks = client.topics().dry_run(true).administrator(true);
-    if let Err(error) = checks.create(&asked).await
-        && error.is_outage()
-    {
-        return Err(error.into());
-    }
     let (created, outcome) = match topics.create(&asked).await {
         Ok(()) => {
             (true, format!("topic {name} created with {}", counted(partitions.into(), "partition")))
         }
         Err(TopicError::Exists(message)) if if_absent => (false, message),
-        Err(error) => return Err(unfinished(error, "repeat the command with --if-absent")),
+        Err(error) => return Err(unfinished(error)),
     };
     if created && KAFKA_INTERNAL_TOPICS.contains(&name) {
         output.remark(&format!(
@@ -112,7 +104,7 @@ pub(super) async fn grow(
 ) -> Result<(), Failure> {
     existing(client, name).await?;
     let grown = client.topics().grow(name, count).await;
-    let grown = grown.map_err(|error| unfinished(error, "repeat the command"))?;
+    let grown = grown.map_err(unfinished)?;
     let total = counted(count.into(), "partition");
     let outcome = if grown.from < count {
         output.note(
@@ -157,10 +149,10 @@ pub(super) async fn configure(
             true => topics.configure_inheriting(name, &change, &topics.defaults().await?).await,
             false => topics.configure(name, &change).await,
         };
-        changed.map_err(|error| unfinished(error, "repeat the command"))?;
-        topic = existing(client, name)
-            .await
-            .map_err(|error| unfinished(error, "repeat the command"))?;
+        changed.map_err(unfinished)?;
+        let changed = existing(client, name).await;
+        topic =
+            changed.map_err(|error| Failure::from(error).at("after the settings were changed"))?;
     }
     if topic.applying {
         output.note(&format!(
@@ -214,7 +206,7 @@ pub async fn delete(client: &Client, name: &str, yes: bool, output: Output) -> R
         None if topics.lookup(name).await?.is_none() => topics.delete(name).await,
         None => return Err(Failure::refused(format!("{name} has changed meanwhile; not deleted"))),
     };
-    deleted.map_err(|error| unfinished(error, "repeat the command"))?;
+    deleted.map_err(unfinished)?;
     let document = json!({ "name": name, "deleted": summary });
     output.answer(&document, || format!("topic {name} deleted, with {contents}\n"))
 }
@@ -297,13 +289,14 @@ async fn note_defaults(client: &Client, output: Output) {
     }
 }
 
-/// The failure of a change. An outage may have stopped it between two of its steps.
-fn unfinished(error: TopicError, remedy: &str) -> Failure {
-    if !error.is_outage() {
+/// The failure of a change, which an outage may have delayed.
+fn unfinished(error: TopicError) -> Failure {
+    if !matches!(&error, TopicError::Cluster(error) if error.effect() != Effect::None) {
         return error.into();
     }
-    Failure::unknown(Failure::from(error).what)
-        .advise(format!("the change may have reached some partitions; to finish it, {remedy}"))
+    Failure::unknown(Failure::from(error).what).advise(
+        "if the change has begun, the cluster finishes it; `quorate topic describe` shows that",
+    )
 }
 
 /// The topic after a change, which has succeeded even if the caller may not describe the topic.

@@ -1,4 +1,4 @@
-//! The notices that a command leaves out compacted keys, or that a worker gets one partition of several.
+//! The notices that a worker leaves out compacted keys, or gets one partition of several.
 
 use std::sync::Mutex;
 
@@ -10,21 +10,16 @@ static GIVEN: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
 /// Prints what a command's answers leave out.
 pub fn listener(output: Output) -> impl Fn(&Notice) + Send + Sync {
-    move |Notice { log, call, kind, .. }| {
+    move |Notice { log, kind, .. }| {
         let notice = match kind {
             NoticeKind::OnePartition { partitions } => format!(
                 "{log} is partition 0 of the {partitions} partitions of the topic {log}, and this \
                  command covers only that one; for the whole topic, see `quorate topic consume --help`"
             ),
-            NoticeKind::SkipsCompacted => {
-                let remedy = match *call {
-                    "consume" => "a topic's worker gets them: see `quorate topic consume --help`",
-                    _ => "to include them, add --compacted",
-                };
-                format!(
-                    "this command leaves out the keys that compaction has kept in {log}; {remedy}"
-                )
-            }
+            NoticeKind::SkipsCompacted => format!(
+                "this command leaves out the keys that compaction has kept in {log}; a topic's worker \
+                 gets them: see `quorate topic consume --help`"
+            ),
             // The keyed commands name unanswered partitions in their results.
             _ => return,
         };

@@ -58,11 +58,14 @@ fn pages_of_a_topic_have_each_record_row_and_cursor_once() {
 }
 
 #[test]
-fn an_answer_says_what_it_leaves_out_and_a_topics_worker_gets_the_compacted_records() {
+fn readers_and_a_topics_worker_get_the_compacted_records() {
     let (cluster, gateway) = with_users();
     cluster.ok(&["log", "trim", "users", "--partition", "0", "--before", "3"]);
-    let read = gateway.get("/v1/logs/users/records?partition=0");
-    assert_eq!(read.header("quorate-skips-compacted"), Some("true"));
+    for (start, first) in [("", 1), ("&from=2", 2)] {
+        let read = gateway.get(&format!("/v1/logs/users/records?partition=0{start}"));
+        assert_eq!(read.with(200)[0]["offset"], first);
+    }
+    gateway.get("/v1/logs/users/records?partition=0&from=2&compacted=false").with(410);
 
     gateway.send("PUT", "/v1/logs/users%2F1/cursors/c", &[], br#"{"to": "end"}"#).with(201);
     let claim = json!({"member": format!("{:032x}", 1), "wait_ms": 30_000});
@@ -82,7 +85,7 @@ fn an_etag_does_not_match_the_same_offset_in_another_partition() {
     let misplaced = tag_of(gateway.send("PUT", &format!("{row}&partition=0"), &[], b"first"));
     assert_eq!(tag_of(gateway.get(row)), misplaced);
     gateway.send("DELETE", row, &[], b"").with(200);
-    let moved = tag_of(gateway.send("PUT", row, &[], b"second"));
+    let moved = tag_of(gateway.send("PUT", &format!("{row}&partition=1"), &[], b"second"));
     assert_eq!(tag_of(gateway.get(row)), moved);
 
     // The two tags then differ only in their partition, as they can in a cluster with several groups.

@@ -142,14 +142,14 @@ fn one_of_two_racing_requests_creates_the_topic(Site { a, b, logs, .. }: &mut Si
 
 fn repeating_an_interrupted_request_finishes_it(Site { a, b, logs, .. }: &mut Site) {
     assert_eq!(a.create("half", 3, &[(RETENTION, "70000")]), Ok(()));
-    logs.begin("half", &[("kafka.creating", "true"), ("kafka.created", "1")]);
     logs.delete("half/1");
     logs.delete("half/2");
+    logs.begin("half", &[("kafka.creating", "true"), ("kafka.created", "1")]);
     assert_eq!((b.count("half", false), b.produce("half", 2)), (Ok(3), Ok(0)));
     assert_eq!(a.create("half", 3, &[]), Err(TopicAlreadyExists));
     assert_eq!(logs.retention("half"), [(Some(70_000), None); 3]);
 
-    logs.begin("half", &[("kafka.partitions", "4")]);
+    logs.begin("half", &[("kafka.partitions", "4"), ("kafka.creating", "true")]);
     assert_eq!((a.grow("half", 4), logs.names("half").len()), (Err(InvalidPartitions), 4));
 
     logs.begin("half", &[("kafka.config.retention.ms", "80000"), ("kafka.applying", "true")]);
@@ -182,7 +182,7 @@ fn foreign_logs_are_neither_adopted_nor_deleted(Site { a, logs, .. }: &mut Site)
     let foreign = logs.all("f").split_off("f/");
     assert!(a.produce("f", 1).is_err());
     assert_eq!(a.trim("f", 1, -1), Err(PolicyViolation));
-    assert_eq!(a.alter("f", &[(RETENTION, SET, "1")]), Err(PolicyViolation));
+    assert_eq!(a.alter("f", &[(RETENTION, SET, "1")]), Ok(()));
     assert_eq!((a.delete("f"), logs.all("f")), (Ok(()), foreign));
 }
 

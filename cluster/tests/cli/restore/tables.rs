@@ -135,7 +135,7 @@ fn times_to_live_return_with_rows_and_with_records() {
     assert_eq!(copy.info()["expiry_off"], true);
     ok(&cluster, "log table-limits r/t --expiry on");
     assert_eq!(copy.info(), TestTable(&cluster, "t").info());
-    assert_eq!(document(&cluster, "get r/t a"), document(&cluster, "get t a"));
+    assert_eq!(document(&cluster, "scan r/t --prefix a"), document(&cluster, "scan t --prefix a"));
     ok(&cluster, "log table-limits r/t --default-ttl 1ms --yes");
     cluster.wait("the deletion", |_| copy.info()["keys"] == 2);
     assert_eq!(copy.words(), "a=1 c=1");

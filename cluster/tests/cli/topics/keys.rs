@@ -36,7 +36,8 @@ fn the_command_line_finds_changes_and_deletes_a_key_in_any_partition() {
 
     ok("log delete t/1 --yes");
     assert!(fails("get t abc", 1).contains("may be in partition 1"));
-    assert_eq!(cluster.json(&words("put t abc fifth"))["log"], "t/3");
+    // It follows its deletion.
+    assert_eq!(cluster.json(&words("put t abc fifth"))["log"], "t/2");
     assert!(fails("delete-key t abc", 1).contains("may be in partition 1"));
     assert_eq!(ok("get t abc"), "fifth\n");
 }

@@ -110,6 +110,53 @@ fn a_partition_that_is_added_has_what_the_topic_was_given() {
 }
 
 #[test]
+fn a_hold_keeps_the_records_of_a_partition_that_is_added() {
+    let cluster = Cluster::another(4);
+    let ok = |line: &str| cluster.ok(&words(line));
+    ok("topic create t --partitions 2");
+    ok("cursor hold t c --max-bytes 1MiB");
+    ok("cursor move t unheld --to oldest");
+    ok("topic grow t --partitions 4");
+    all_cursors_have(&cluster, "/hold/max_bytes", 1 << 20);
+    ok("log retention t --max-records 1");
+    for record in [b"a", b"b", b"c"] {
+        assert!(cluster.quorate_with(&words("append t/3"), record).status.success());
+    }
+    assert_eq!(ok("read t/3"), "a\nb\nc\n");
+    assert_eq!(column(&cluster.json(&words("cursor list t/3"))["cursors"], "/name"), json!(["c"]));
+}
+
+#[test]
+fn a_queue_keeps_the_records_of_a_partition_that_is_added_for_each_of_its_cursors() {
+    let cluster = Cluster::of(1);
+    let ok = |line: &str| cluster.ok(&words(line));
+    ok("topic create t");
+    ok("log retention t --trim-acknowledged");
+    ok("cursor move t slow --to oldest");
+    ok("topic grow t --partitions 2");
+    assert!(cluster.quorate_with(&words("append t/1"), b"a").status.success());
+    ok("consume t/1 --cursor quick --limit 1");
+    assert_eq!(cluster.json(&words("cursor show t/1 slow"))["behind_records"], 1);
+}
+
+#[test]
+fn a_read_and_a_tail_have_the_records_that_compaction_has_kept() {
+    let cluster = Cluster::of(1);
+    let ok = |line: &str| cluster.ok(&words(line));
+    ok("topic create t --table");
+    for row in ["a old", "b kept", "a new"] {
+        ok(&format!("put t {row}"));
+    }
+    ok("log trim t --before 3");
+    ok("put t c last");
+    for line in
+        ["read t", "read t --from 1", "tail t --from oldest --limit 3", "tail t --from 0 --limit 3"]
+    {
+        assert_eq!(ok(line), "kept\nnew\nlast\n", "{line}");
+    }
+}
+
+#[test]
 fn questions_and_answers_are_about_all_partitions() {
     let cluster = Cluster::of(1);
     let ok = |line: &str| cluster.ok(&words(line));

@@ -9,7 +9,7 @@ use quorate_client::{
 use serde_json::json;
 
 use super::words;
-use crate::{cluster::Cluster, sites::block_on};
+use crate::{cluster::Cluster, gateway::client::Gateway, sites::block_on};
 
 fn with_topic() -> Cluster {
     let cluster = Cluster::another(4);
@@ -113,4 +113,29 @@ fn a_redrive_finishes_the_append_of_an_interrupted_one_without_repeating_it() {
     });
     cluster.ok(&words("redrive dead"));
     assert_eq!(cluster.ok(&words("read t/1")), "a\nb\nc\n");
+}
+
+#[test]
+fn a_scheduled_record_that_is_repeated_after_its_delivery_and_a_growth_arrives_once() {
+    let cluster = Cluster::of(1);
+    let gateway = Gateway::start(&cluster, &[]);
+    cluster.ok(&["topic", "create", "t", "--partitions", "2"]);
+    let schedule_all = || {
+        for number in 0..8 {
+            let key = format!("order-{number}");
+            let headers =
+                [("idempotency-key", key.as_str()), ("content-type", "application/octet-stream")];
+            gateway.send("POST", "/v1/logs/t/scheduled?after=1ms", &headers, b"v").with(200);
+        }
+    };
+    let delivered = || {
+        cluster
+            .wait("the deliveries", |cluster| cluster.ok(&["scan", "t", "--scheduled"]).is_empty());
+        cluster.ok(&["read", "t"]).lines().count()
+    };
+    schedule_all();
+    assert_eq!(delivered(), 8);
+    cluster.ok(&["topic", "grow", "t", "--partitions", "7"]);
+    schedule_all();
+    assert_eq!(delivered(), 8);
 }

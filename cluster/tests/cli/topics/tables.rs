@@ -86,7 +86,7 @@ fn an_offset_from_another_partition_does_not_match_by_chance() {
     let ok = |line: &str| cluster.ok(&words(line));
     ok("put t abc read --partition 0");
     ok("delete-key t abc");
-    ok("put t abc other");
+    ok("put t abc other --partition 3");
     assert!(cluster.fails(&words("put t abc stale --if-offset 0"), 1).contains("ambiguous"));
     ok("put t abc named --if-offset 0 --partition 3");
     // Partition 0 has only the key's deletion at this offset.
@@ -102,7 +102,7 @@ fn an_offset_of_a_compacted_record_does_not_match_by_chance() {
     ok("put t abc read --partition 0");
     ok("log trim t --partition 0 --before 1");
     ok("delete-key t abc");
-    ok("put t abc other");
+    ok("put t abc other --partition 3");
     assert!(is_refused(), "while the deletion is in the log");
     ok("log trim t --partition 0 --before 2");
     assert!(is_refused(), "after the deletion was trimmed");

@@ -101,11 +101,8 @@ fn compacted_keys_reach_readers_and_workers_and_a_failing_one_becomes_a_dead_let
     ok("log trim t --partition 0 --before 2");
     ok("log trim t/3 --before 2");
     assert_eq!(ok("topic read t"), "b\nd\n");
-    assert_eq!(ok("read t/3 --compacted"), "d\n");
+    assert_eq!(ok("read t/3"), "d\n");
     assert_eq!(ok("tail t/3 --compacted --from oldest --limit 1"), "d\n");
-    let plain = cluster.quorate(&words("read t/3"));
-    assert_eq!(text(&plain.stdout), "");
-    assert!(text(&plain.stderr).contains("--compacted"), "{plain:?}");
 
     ok("log create dead");
     // The limit counts only successes, and this one follows the dead letter.

@@ -82,10 +82,10 @@ fn a_topic_is_restored_under_another_name_or_where_it_has_lost_partitions() {
     delete(&site, "t/2");
     // Nodes refuse to create a plain log of this name, so it gets its mark removed.
     block_on(async {
-        let client = site.client();
+        let address = site.address(1);
         let mark = [("kafka.partition_of".to_owned(), "id".to_owned())].into();
-        client.create_log_with_attributes("t/2", &Default::default(), &mark).await.expect("a log");
-        client.set_attributes("t/2", &Default::default(), None, None).await.expect("a plain log");
+        crate::steps::create(&address, "t/2", &mark).await;
+        crate::steps::set(&address, "t/2", &Default::default()).await;
     });
     fill(&site, "t/2");
     delete(&site, "t/1");
@@ -175,4 +175,19 @@ fn a_restore_takes_the_name_back_from_a_topic_that_a_client_has_created_again() 
     site.ok(&words(&by_name));
     assert!(is_whole(&site, "t", 3));
     fill(&site, "t");
+}
+
+#[test]
+fn a_partition_that_is_restored_after_a_fence_refuses_the_earlier_writer() {
+    let site = Site::with_groups(2);
+    add_partitions(&site, "t", 0..3);
+    archive(&site, "*");
+    site.ok(&words("fence t"));
+    for (lost, partition) in [("t/2", "2"), ("t", "0")] {
+        delete(&site, lost);
+        site.ok(&words(&restore(&site, "--logs t")));
+        let appended = site.quorate_with(&["append", "t", "--partition", partition], b"stale");
+        has(&String::from_utf8_lossy(&appended.stderr), "epoch");
+        assert!(is_filled(&site, lost));
+    }
 }

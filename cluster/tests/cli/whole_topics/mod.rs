@@ -7,12 +7,13 @@ mod packed;
 
 use std::ops::Range;
 
-use quorate_client::{Attributes, LogOptions};
+use quorate_client::Attributes;
 use quorate_proto::topics::{self, log_name};
 
 use crate::{
     cluster::Cluster,
     sites::{Site, block_on},
+    steps,
 };
 
 const ID: &str = "5f0c1b0e-7d2a-4c57-9a53-0123456789ab";
@@ -37,14 +38,14 @@ fn fill(cluster: &Cluster, log: &str) {
 fn add_partitions(site: &Site, topic: &str, indexes: Range<u32>) {
     block_on(async {
         let client = site.client();
-        let options = LogOptions { if_absent: true, ..LogOptions::default() };
+        let address = site.address(1);
         let count = (topics::PARTITIONS.to_owned(), indexes.end.to_string());
         let first = Attributes::from([(topics::ID.to_owned(), ID.to_owned()), count]);
-        client.create_log_with_attributes(topic, &options, &first).await.unwrap();
-        client.set_attributes(topic, &first, None, None).await.unwrap();
+        steps::create(&address, topic, &first).await;
+        steps::set(&address, topic, &first).await;
         let mark = Attributes::from([(topics::PARTITION_OF.to_owned(), ID.to_owned())]);
         for log in indexes.map(|index| log_name(topic, index)) {
-            client.create_log_with_attributes(&log, &options, &mark).await.unwrap();
+            steps::create(&address, &log, &mark).await;
             client.append(&log, [log.clone()]).await.unwrap();
         }
     });

@@ -27,6 +27,10 @@ pub struct Caller {
     pub(in crate::api) relayed: Option<Relayed>,
     /// It calls leaders itself, so its writes are not forwarded.
     pub(in crate::api) wants_redirects: bool,
+    /// A node makes the call as a step in a change of a topic.
+    pub(in crate::api) is_topic_step: bool,
+    /// It takes that step in its own name.
+    pub(super) is_node: bool,
     pub(super) line: Option<Progress>,
 }
 
@@ -50,15 +54,27 @@ impl Caller {
             certificate: None,
             relayed: None,
             wants_redirects: false,
+            is_topic_step: false,
+            is_node: false,
             line: None,
         }
+    }
+
+    /// This node, when it finishes a change of a topic.
+    pub(in crate::api) fn node() -> Self {
+        Self { is_node: true, ..Self::unrestricted(None) }.taking_steps()
+    }
+
+    /// The same caller, for whom this node may write a topic's attributes.
+    pub(in crate::api) fn taking_steps(&self) -> Self {
+        Self { is_topic_step: true, ..self.clone() }
     }
 
     /// Adds how its call has arrived.
     pub(super) fn arriving_with(self, credentials: &Credentials) -> Self {
         Self {
             certificate: credentials.certificate_id(),
-            relayed: credentials.relayed.clone(),
+            relayed: credentials.relayed.clone().filter(Relayed::is_second_hop),
             wants_redirects: credentials.wants_redirects,
             line: credentials.line.clone(),
             ..self
@@ -83,10 +99,9 @@ impl Caller {
     #[must_use]
     pub fn asks<R: command::Request>(&self, request: R) -> Authorized<R::Answer> {
         let command = request.into();
-        let command = match &self.principal {
-            Some(principal) => {
-                Command::As { principal: principal.clone(), command: Box::new(command) }
-            }
+        let sender = self.principal.clone().or_else(|| self.is_node.then(PrincipalName::of_nodes));
+        let command = match sender {
+            Some(principal) => Command::As { principal, command: Box::new(command) },
             None => command,
         };
         Authorized { command, answer: R::answer, line: self.line.clone() }

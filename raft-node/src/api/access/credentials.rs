@@ -1,7 +1,7 @@
 //! A call's credentials: a certificate, or a token in the header `authorization`.
 
 use quorate_proto::{
-    ACTING_FOR, ACTING_FOR_CERTIFICATE, REDIRECT,
+    ACTING_FOR, ACTING_FOR_CERTIFICATE, REDIRECT, TOPIC_STEP,
     v1::{ErrorKind, ErrorReason},
 };
 use quorate_state_machine::access::PrincipalName;
@@ -17,7 +17,7 @@ use super::{
     uses::{Use, Uses, is_time_to_note},
 };
 use crate::{
-    api::relay::Relayed,
+    api::relay::{InProcess, Relayed},
     connections::{ClientInfo, secure::Peer},
     runtime::{self, Instant},
 };
@@ -39,6 +39,9 @@ pub struct Credentials {
     acting_for_certificate: Option<Result<Presented, ()>>,
     pub(super) relayed: Option<Relayed>,
     pub(super) wants_redirects: bool,
+    /// The header [`TOPIC_STEP`], which anybody can send.
+    pub(super) claims_step: bool,
+    is_in_process: bool,
     /// The line on which the call has arrived, if that is a real connection.
     pub(super) line: Option<Progress>,
 }
@@ -110,6 +113,8 @@ impl Credentials {
             acting_for_certificate,
             relayed,
             wants_redirects,
+            claims_step: metadata.contains_key(TOPIC_STEP),
+            is_in_process: extensions.get::<InProcess>().is_some(),
             line,
         }
     }
@@ -169,7 +174,7 @@ impl Credentials {
 
     /// Whether the caller is a node of the cluster.
     pub(super) fn is_node(&self, table: &Table) -> bool {
-        matches!((&self.token, table.node_token), (Some(Ok(shown)), Some(known)) if *shown == known)
+        self.is_in_process || table.node_token.is_some_and(|known| self.has_token(known))
     }
 
     /// Whether the connection has a certificate of this cluster, or the call has the nodes' secret.

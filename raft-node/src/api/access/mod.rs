@@ -270,17 +270,25 @@ impl Access {
             // Only a node can tell whom a JWT stands for, so `WhoAmI` has to show that here too.
             let is_wanted = request.is_audited() || credentials.jwt(&table).is_some();
             let shown = is_wanted.then(|| self.identity(&table, credentials)).and_then(Result::ok);
-            return Ok(shown.map_or_else(|| Caller::unrestricted(None), Identity::unrestricted));
+            let caller = shown.map_or_else(|| Caller::unrestricted(None), Identity::unrestricted);
+            return Ok(Caller { is_topic_step: credentials.claims_step, ..caller });
         }
+        let is_topic_step = credentials.claims_step && credentials.is_node(&table);
         let mut needs = Vec::new();
         request.needs(&mut needs);
         // Nodes compare their replicas.
         let of_nodes = |(action, _): &Need<'_>| matches!(action, Action::Observe | Action::Operate);
-        // A node passes on changes of logs, but none of the cluster or of its principals.
+        // A node passes on changes of logs, but none of the cluster's principals.
         let is_on_logs = !needs.is_empty() && needs.iter().all(|(_, log)| log.is_some());
         let relayed_for =
             credentials.relayed_for(&table)?.filter(|_| is_on_logs || request.is_relayed());
         let is_relayed = relayed_for.is_some();
+        if is_topic_step
+            && credentials.acting_for()?.is_none()
+            && (is_on_logs || request.is_relayed())
+        {
+            return Ok(Caller::node());
+        }
         if !is_relayed && credentials.is_node(&table) && needs.iter().all(of_nodes) {
             return Ok(Caller::unrestricted(None));
         }
@@ -312,7 +320,7 @@ impl Access {
             let first = self.settings.administrators.contains(&name);
             let need = needs.first().unwrap_or(&(Action::Observe, None));
             return match first {
-                true => Ok(Identity { name, jwt }.unrestricted()),
+                true => Ok(Caller { is_topic_step, ..Identity { name, jwt }.unrestricted() }),
                 false => Err(not_allowed(name.as_str(), need)),
             };
         }
@@ -365,6 +373,7 @@ impl Access {
             principal: Some(name),
             token: credentials.token(),
             jwt,
+            is_topic_step,
             ..Caller::unrestricted(None)
         })
     }
@@ -455,7 +464,19 @@ impl Access {
         self.may(context, caller, Action::View, Some(log))
     }
 
-    /// The same for any action.
+    /// Whether a caller may do this to a topic's partition, whichever log has that name now.
+    pub(super) fn may_as_partition(
+        &self,
+        context: &Context,
+        caller: &Caller,
+        action: Action,
+        log: &str,
+    ) -> Result<bool, ApiError> {
+        let Some(name) = &caller.principal else { return Ok(true) };
+        Ok(self.table(context)?.principals.get(name).is_some_and(|it| it.may(action, Some(log))))
+    }
+
+    /// Like [`Self::may_see`], for any action.
     pub(super) fn may(
         &self,
         context: &Context,

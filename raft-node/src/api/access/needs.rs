@@ -39,9 +39,15 @@ pub trait Needs: Sync {
         false
     }
 
-    /// Whether a node may send it for a principal, although it is not only about logs. It must change nothing.
+    /// Whether a node may send it for a principal, although it is not only about logs. It must change nothing, or
+    /// only what nodes may change anyway.
     fn is_relayed(&self) -> bool {
-        self.only_reads()
+        self.only_reads() || self.is_forwarded()
+    }
+
+    /// Whether a node passes it on if its handler names another leader. It must not be about the node that is asked.
+    fn is_forwarded(&self) -> bool {
+        false
     }
 
     /// Whether it only shows what this node has.

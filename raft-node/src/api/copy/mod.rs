@@ -85,7 +85,7 @@ impl CopyService for Copies {
 }
 
 needs! {
-    wire::SetArchiveReadsRequest => Configure on name;
+    wire::SetArchiveReadsRequest => Configure on name, is_forwarded;
 }
 
 /// A rule contains the text of a pattern exactly if it covers all logs that match. So an export is never silently

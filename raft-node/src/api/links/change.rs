@@ -106,7 +106,9 @@ pub(in crate::api) async fn change(
     let name = key.name.clone();
     let by = caller.name().map(ToString::to_string);
     let command = ChangeLink { key, change };
-    let (outcome, (link, ..)) = context.execute(id, caller.asks(command), deadline).await?;
+    let changed = context.execute(id, caller.asks(command), deadline).await;
+    context.unfinished_topics.look_again();
+    let (outcome, (link, ..)) = changed?;
     if !matches!(change, LinkChange::Confirm { .. }) {
         tracing::info!(link = name.as_str(), group = id.0, by, ?change, "a link was changed");
     }

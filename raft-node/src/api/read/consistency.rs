@@ -250,6 +250,7 @@ pub(in crate::api) fn header(
         sent_compressed: log.is_some_and(|log| log.table.is_some() && log.sent_compressed),
         partitions: log.map_or(0, |log| log.partitions),
         skips_compacted: false,
+        compacts: log.is_some_and(LogDescription::compacts),
         default_ttl_ms: log.and_then(|log| log.table.as_ref()?.limits.default_ttl_ms),
         drained: context.drained.until_ms().is_some(),
     }

@@ -113,6 +113,15 @@ struct Got {
     needs_tick: bool,
 }
 
+/// An expiry says nothing about a newer row in another partition. Its deletion has no timestamp of its own, unlike
+/// those of Kafka's clients.
+fn is_from_a_writer(log: &LogDescription, deletion: &quorate_state_machine::table::Row) -> bool {
+    let may_expire =
+        |table: &Table| table.limits.default_ttl_ms.is_some() || table.expiry.keys_with_ttl > 0;
+    !log.table.as_deref().is_some_and(may_expire)
+        || wire::Record::decode(deletion.record.clone()).is_ok_and(|it| it.timestamp_ms.is_some())
+}
+
 async fn get_once(
     context: &Context,
     request: &GetKeysRequest,
@@ -133,14 +142,18 @@ async fn get_once(
     let at_present = present.zip(log.table.as_deref());
     let at_present = at_present.map(|(now, table)| Lifetimes::at(now, table, view.state.level()));
     let mut newest_deletion = None;
+    let mut deletions = Vec::new();
     let mut needs_tick = false;
     let mut look_up = || {
         let (mut rows, mut bytes) = (Vec::new(), 0);
-        for key in &request.keys {
+        for (key_index, key) in (0..).zip(&request.keys) {
             let Some(row) = view.state.row(&log, key)? else { continue };
             let is_absent = row.deleted || lifetimes.hides(&row);
             if is_absent {
                 newest_deletion = newest_deletion.max(Some(row.offset.0));
+            }
+            if row.deleted && is_from_a_writer(&log, &row) {
+                deletions.push(wire::KeyDeletion { key_index, timestamp_ms: row.timestamp.0 });
             }
             if is_absent || row.offset < first_offset {
                 continue;
@@ -164,7 +177,7 @@ async fn get_once(
     let rows =
         if request.keys.len() <= FEW_KEYS { look_up() } else { runtime::DISK_WAITS.run(look_up) }?;
     let header = header(context, group, &view.provenance, Some(&log));
-    let response = GetKeysResponse { header: Some(header), rows, newest_deletion };
+    let response = GetKeysResponse { header: Some(header), rows, newest_deletion, deletions };
     Ok(Got { response, needs_tick })
 }
 
@@ -195,6 +208,7 @@ struct Progress {
     keys_only: bool,
     reverse: bool,
     compacted_only: bool,
+    deletions: bool,
     /// Only a scan by key leaves out expired rows.
     lifetimes: Lifetimes,
 }
@@ -231,6 +245,7 @@ impl Progress {
             keys_only: request.keys_only,
             reverse: request.reverse,
             compacted_only: request.compacted_only && request.from_offset.is_some(),
+            deletions: request.deletions,
             lifetimes: Lifetimes::default(),
         })
     }
@@ -264,6 +279,15 @@ impl Progress {
         let bytes = self.bytes_left.clamp(16 * 1024, MESSAGE_BYTES as u64) as usize;
         let most = (usize::try_from(self.rows_left).unwrap_or(usize::MAX), bytes);
         let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {
+            Next::Key { from, to } if self.deletions => {
+                let mut page = state.deletions(log, (&from, to.as_deref()), most, self.reverse)?;
+                page.rows.retain(|row| is_from_a_writer(log, row));
+                let rest = |bound| match self.reverse {
+                    true => Next::Key { from, to: Some(bound) },
+                    false => Next::Key { from: bound, to },
+                };
+                (page.rows, page.next.map(rest))
+            }
             Next::Key { from, to } if self.reverse => {
                 let page =
                     state.rows_in_reverse(log, (&from, to.as_deref()), most, self.lifetimes)?;

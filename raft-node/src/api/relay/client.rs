@@ -8,23 +8,34 @@ use std::{sync::Arc, time::Duration};
 use async_trait::async_trait;
 use futures::StreamExt;
 use quorate_client::{Answers, Client, Endpoint, Error, Transport};
-use quorate_proto::rpc::{self, AnyAnswer, AnyRequest, Requests};
-use quorate_state_machine::types::GroupId;
-use tonic::{Request, Response, Status, metadata::MetadataMap, transport::Channel};
+use quorate_proto::{
+    REDIRECT,
+    rpc::{self, AnyAnswer, AnyRequest, Requests},
+};
+use tonic::{
+    Request, Response, Status,
+    metadata::{MetadataMap, MetadataValue},
+    transport::Channel,
+};
 
-use super::{Errand, Relay};
+use super::{Errand, RELAYED, Relay, in_process};
 use crate::{api::errors::ApiError, runtime};
 
 struct OnBehalf {
     relay: Arc<Relay>,
     /// They identify this node and the principal.
     headers: MetadataMap,
+    /// The one that this node advertises.
+    own_address: String,
+}
+
+fn address_of(endpoint: &str) -> &str {
+    endpoint.split_once("://").map_or(endpoint, |(_, address)| address)
 }
 
 impl OnBehalf {
     fn connect(&self, to: &Endpoint) -> Result<Arc<Channel>, Error> {
-        let address = to.as_str().split_once("://").map_or(to.as_str(), |(_, address)| address);
-        self.relay.connect(address).map_err(|error| Error::from_detail(*error.0))
+        self.relay.connect(address_of(to.as_str())).map_err(|error| Error::from_detail(*error.0))
     }
 
     fn request<Q>(&self, message: Q) -> Request<Q> {
@@ -52,10 +63,14 @@ impl Transport for OnBehalf {
         request: AnyRequest,
         timeout: Duration,
     ) -> Result<AnyAnswer, Error> {
-        let connection = self.connect(to)?;
         let is_write = request.method().is_write();
         let mut request = self.request(request);
         request.set_timeout(timeout);
+        if address_of(to.as_str()) == address_of(&self.own_address) {
+            let context = self.relay.host().map_err(|error| Error::from_detail(*error.0))?;
+            return within(timeout, is_write, in_process::serve(context, request)).await;
+        }
+        let connection = self.connect(to)?;
         within(timeout, is_write, rpc::call((*connection).clone(), request)).await
     }
 
@@ -83,14 +98,17 @@ impl Errand<'_> {
         if !context.relay.is_enabled() {
             return Err(ApiError::unsupported("this node can't call other nodes"));
         }
-        let groups: Vec<GroupId> = (0..self.layout.groups()).map(GroupId).collect();
-        let headers = self.stream_request((), &groups)?.metadata().clone();
+        let mut headers = self.stream_request((), &[])?.metadata().clone();
+        headers.insert(RELAYED, MetadataValue::from_static("0"));
+        headers.insert(REDIRECT, MetadataValue::from_static("true"));
         let mut members: Vec<_> =
             context.replicas.first().group().members().nodes.into_iter().collect();
         members.sort_by_key(|(node, _)| *node != context.node_id);
+        let own = members.iter().find(|(node, _)| *node == context.node_id);
+        let own_address = own.map(|(_, member)| member.address.client.clone()).unwrap_or_default();
         let client = Client::builder()
             .endpoints(members.into_iter().map(|(_, member)| member.address.client))
-            .transport(Arc::new(OnBehalf { relay: context.relay.clone(), headers }))
+            .transport(Arc::new(OnBehalf { relay: context.relay.clone(), headers, own_address }))
             .single_logs(true);
         client.build().map_err(|error| ApiError::internal(error.message()))
     }

@@ -1,12 +1,16 @@
 //! A relay's connections to the other nodes.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, OnceLock, Weak},
+    time::Duration,
+};
 
 use parking_lot::Mutex;
 use tonic::transport::Channel;
 
 use crate::{
-    api::errors::ApiError,
+    api::{context::Context, errors::ApiError},
     connections::dial::Dialer,
     member::NodeId,
     read::forward::ForwardLimits,
@@ -30,6 +34,7 @@ const STREAM_WINDOW_BYTES: u32 = 1 << 20;
 /// One per node.
 pub struct Relay {
     dialer: Option<Dialer>,
+    host: OnceLock<Weak<Context>>,
     /// By address. Each call holds a reference.
     open: Mutex<BTreeMap<String, Vec<Arc<Channel>>>>,
     failed: Mutex<BTreeMap<NodeId, Instant>>,
@@ -46,11 +51,22 @@ impl Relay {
     pub fn new(dialer: Option<Dialer>, inflight_bytes: usize) -> Self {
         Self {
             dialer,
+            host: OnceLock::new(),
             open: Mutex::default(),
             failed: Mutex::default(),
             limits: ForwardLimits::default(),
             writes: Admission::new(inflight_bytes),
         }
+    }
+
+    /// Names the node that this belongs to.
+    pub fn attach(&self, host: &Arc<Context>) {
+        self.host.get_or_init(|| Arc::downgrade(host));
+    }
+
+    /// That node, for work that outlives a request.
+    pub(in crate::api) fn host(&self) -> Result<Arc<Context>, ApiError> {
+        self.host.get().and_then(Weak::upgrade).ok_or_else(ApiError::shutting_down)
     }
 
     pub(in crate::api) fn is_enabled(&self) -> bool {

@@ -6,7 +6,7 @@
 //!
 //! - `available`: calls about all groups, which may leave out those that don't answer.
 //! - `client`: the SDK, for a caller's work in several groups.
-//! - `connections`: to the other nodes.
+//! - `connections`: to the other nodes; `in_process`: to this one.
 //! - `reads`: calls that read one log; `unmet`: those that this replica is too stale for.
 //! - `writes`: calls that change a log; `appends`: streams of appends.
 
@@ -14,6 +14,7 @@ pub(super) mod appends;
 mod available;
 mod client;
 mod connections;
+mod in_process;
 pub(super) mod reads;
 pub(super) mod unmet;
 pub(super) mod writes;
@@ -22,15 +23,18 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use futures::future::join_all;
 use quorate_proto::{
-    ACTING_FOR,
+    ACTING_FOR, TOPIC_STEP,
     route::Layout,
     v1::{Effect, ErrorKind},
 };
 use quorate_state_machine::{limits::MAX_GROUPS, types::GroupId};
 use tonic::{Request, Response, Status, metadata::MetadataMap, transport::Channel};
 
-pub(super) use self::available::{Gathered, Listed, Listing};
 pub use self::connections::Relay;
+pub(super) use self::{
+    available::{Gathered, Listed, Listing},
+    in_process::InProcess,
+};
 use super::{
     access::Caller,
     context::{Context, Deadline},
@@ -38,7 +42,8 @@ use super::{
 };
 use crate::raft::group::Leader;
 
-/// Marks a relayed call: the number of groups that the relay knows of, and then those that it asks about.
+/// Marks a relayed call: the number of groups that the relay knows of, and then those that it asks about. A number of 0
+/// marks a call that a node makes itself, which may be relayed like a client's.
 const RELAYED: &str = "quorate-relayed";
 
 /// The largest answer: one message of a read, or one batch.
@@ -59,6 +64,11 @@ impl Relayed {
             known_groups: numbers.next().unwrap_or_default(),
             groups: numbers.map(GroupId).collect(),
         })
+    }
+
+    /// Whether the call has been passed on already.
+    pub(super) fn is_second_hop(&self) -> bool {
+        self.known_groups > 0
     }
 }
 
@@ -101,7 +111,8 @@ impl<'a> Errand<'a> {
             std::iter::once(self.layout.groups()).chain(groups.iter().map(|group| group.0));
         let numbers = numbers.map(|number| number.to_string()).collect::<Vec<_>>().join(" ");
         let acting_for = self.caller.known_as().map(|name| (ACTING_FOR, name));
-        for (key, value) in acting_for.into_iter().chain([(RELAYED, numbers.as_str())]) {
+        let step = self.caller.is_topic_step.then_some((TOPIC_STEP, "true"));
+        for (key, value) in [acting_for, step, Some((RELAYED, &numbers))].into_iter().flatten() {
             let value = value
                 .parse()
                 .map_err(|_| ApiError::internal(format!("{value:?} can't be sent as {key}")))?;

@@ -39,23 +39,29 @@ impl Destination {
     }
 }
 
+fn may_forward(context: &Context, caller: &Caller) -> bool {
+    // The nodes of the previous release accept no write on behalf of a principal.
+    let is_accepted = context.levels.of_cluster() >= FormatLevel::V0_11;
+    !caller.wants_redirects && caller.relayed.is_none() && context.relay.is_enabled() && is_accepted
+}
+
 /// `None`: this node answers the write, if only with a redirect.
 pub(in crate::api) fn destination(
     context: &Context,
     caller: &Caller,
     request: &dyn Needs,
 ) -> Option<Destination> {
-    if caller.wants_redirects || caller.relayed.is_some() || !context.relay.is_enabled() {
-        return None;
-    }
-    // The nodes of the previous release accept no write on behalf of a principal.
-    if context.levels.of_cluster() < FormatLevel::V0_11 {
+    if !may_forward(context, caller) {
         return None;
     }
     // A write needs a permission on each of its logs, and they are all in one group.
     let mut needs = Vec::new();
     request.needs(&mut needs);
     let group = GroupId(context.replicas.layout().group_of(needs.first()?.1?));
+    leader_elsewhere(context, group)
+}
+
+fn leader_elsewhere(context: &Context, group: GroupId) -> Option<Destination> {
     let leader = match context.replicas.get(group) {
         Ok(replica) => replica.group().leader()?,
         Err(NoReplica(_, holder)) => holder?,
@@ -92,6 +98,25 @@ pub(in crate::api) async fn forward<Q: Unary>(
         response.metadata_mut().insert(FORWARDED_TO, address);
     }
     Ok(response)
+}
+
+/// Forwards an operator's call that this node has refused because another one leads.
+pub(in crate::api) async fn forward_refused<Q: Unary>(
+    errand: Errand<'_>,
+    refusal: ApiError,
+    request: Q,
+) -> Result<Response<Q::Answer>, Status> {
+    let context = errand.context;
+    let is_redirect =
+        refusal.0.kind() == ErrorKind::NotLeader && refusal.0.effect() == Effect::None;
+    let hint =
+        refusal.0.leader.as_ref().filter(|_| is_redirect && may_forward(context, errand.caller));
+    let groups = context.replicas.ids();
+    let mut leaders = groups.filter_map(|group| leader_elsewhere(context, group));
+    match hint.and_then(|hint| leaders.find(|to| to.leader.id == hint.node_id)) {
+        Some(to) => forward(errand, to, request).await,
+        None => Err(refusal.into()),
+    }
 }
 
 /// Boxed, so that it is compiled once, and the futures of local writes don't grow.

@@ -11,7 +11,7 @@ use quorate_proto::{
     v1::{self as wire, Effect, LogInfo},
 };
 
-use super::{Whole, unless_lost};
+use super::{Whole, job::Job};
 use crate::api::errors::ApiError;
 
 /// Calls in flight for one topic. They share the cluster's syncs.
@@ -23,6 +23,14 @@ type Step<T> = BoxFuture<'static, Result<T, Error>>;
 async fn run_all<T>(steps: Vec<BoxFuture<'_, Result<Option<T>, Error>>>) -> Result<Vec<T>, Error> {
     let results: Vec<_> = stream::iter(steps).buffer_unordered(CONCURRENCY).collect().await;
     results.into_iter().filter_map(Result::transpose).collect()
+}
+
+/// A partition's log. `None`: it is lost, so it has nothing to change.
+fn unless_lost(found: Result<LogInfo, TopicError>) -> Result<Option<LogInfo>, Error> {
+    match found {
+        Err(TopicError::Lost { .. } | TopicError::Blocked(_)) => Ok(None),
+        found => found.map(Some).map_err(TopicError::into_error),
+    }
 }
 
 /// Takes `step` in each partition after the first, unless that is lost.
@@ -108,10 +116,10 @@ impl Whole<'_> {
             let request = for_log(log);
             Box::pin(async move { Ok(client.call_leader(&name, &request).await?.0) })
         };
+        let job = Job::of(self.errand, false).map_err(ApiError::of_unknown_effect)?;
         let (answers, is_undisturbed) = self
             .detached(async move {
-                let topics = client.topics();
-                topics.declare(topic.name(), &declared).await.map_err(TopicError::into_error)?;
+                job.declare(topic.name(), &declared).await.map_err(TopicError::into_error)?;
                 let answers = in_later_partitions(&client, &topic, step).await?;
                 let (first, _) =
                     client.describe_log(topic.name(), &Consistency::linearizable()).await?;

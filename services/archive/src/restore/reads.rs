@@ -53,8 +53,13 @@ async fn probe(client: &Client, log: &Log) -> Result<(), Error> {
     let hasty = client.with_timeout(PROBE_TIMEOUT);
     let mut attempts = 1;
     let read = loop {
-        let read =
-            hasty.read(&log.name).from_offset(log.offsets.start - 1).max_records(1).open().await;
+        let read = hasty
+            .read(&log.name)
+            .uncompacted()
+            .from_offset(log.offsets.start - 1)
+            .max_records(1)
+            .open()
+            .await;
         let is_slow = read.as_ref().is_err_and(|error| {
             matches!(error.kind(), ErrorKind::Unavailable | ErrorKind::Deadline)
                 && matches!(error.archive_failure(), None | Some(ArchiveFailure::Slow))

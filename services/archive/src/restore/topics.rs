@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_client::LogInfo;
+use quorate_client::{Client, Consistency, ErrorKind, LogInfo};
 use quorate_kit::{
     exit::Failure,
     shell,
@@ -13,7 +13,12 @@ use quorate_proto::{
     topics::{self, Mark},
 };
 
-use super::{RestoreArgs, label::Label, names, plan::Log};
+use super::{
+    RestoreArgs,
+    label::Label,
+    names,
+    plan::{Log, Plan},
+};
 
 /// The id of the topic that a log belongs to.
 pub(super) fn id_of(log: &LogInfo) -> Option<&str> {
@@ -131,6 +136,33 @@ pub(super) fn skip_surviving(
         logs.iter().filter(|log| stays(log)).map(|log| log.info.name.clone()).collect();
     logs.retain(|log| !staying.contains(log.info.schedule_target().unwrap_or(&log.info.name)));
     Ok(())
+}
+
+/// The writer epochs of the fenced topics that get partitions back, by the topics' ids. A topic may have been fenced after
+/// the backup. Call it when the copies exist, because a later fence then fails instead of leaving them out.
+pub(super) async fn living_epochs(
+    plan: &Plan,
+    client: &Client,
+) -> Result<BTreeMap<String, u64>, Failure> {
+    let restored: BTreeSet<&str> = plan.logs.iter().map(|log| log.name.as_str()).collect();
+    let mut partitions = BTreeMap::<&str, u32>::new();
+    for log in plan.logs.iter().filter(|log| id_of(&log.info).is_some()) {
+        let place = Mark::of(&log.info).and(topics::split_name(&log.name));
+        *partitions.entry(place.map_or(&log.name, |(topic, _)| topic)).or_default() += 1;
+    }
+    let mut epochs = BTreeMap::new();
+    for (topic, count) in partitions {
+        // All partitions that have stayed have the same epoch, so the first one is enough.
+        let mut names = (0..=count).map(|index| topics::log_name(topic, index));
+        let name = names.find(|name| !restored.contains(name.as_str())).expect("there is one more");
+        match client.describe_log(&name, &Consistency::linearizable()).await {
+            Ok((log, _)) => epochs.extend(id_of(&log).map(str::to_owned).zip(log.writer_epoch)),
+            Err(error)
+                if matches!(error.kind(), ErrorKind::LogNotFound | ErrorKind::NotAllowed) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(epochs)
 }
 
 /// The restored topics that will lack partitions, by their names in the target. Adds notes about

@@ -305,12 +305,15 @@ impl Writer<'_> {
         }
         self.packer.flush().await.map_err(refused)?;
         self.copied.overdue_rows = expiry::settle(plan, &self.target.client, self.output).await?;
+        let living = super::topics::living_epochs(plan, &self.target.client).await?;
         for log in logs() {
+            let of_topic = super::topics::id_of(&log.info).and_then(|id| living.get(id)).copied();
+            let writer_epoch = log.info.writer_epoch.max(of_topic);
             let finish = copy::FinishCopy {
                 next_offset: log.offsets.end,
-                epoch_floor: log.epoch_floor.max(log.info.writer_epoch.unwrap_or(0)),
+                epoch_floor: log.epoch_floor.max(writer_epoch.unwrap_or(0)),
                 // No writer has the epoch, so nothing is appended to the evidence.
-                fenced: log.info.writer_epoch.is_some() || log.info.name == AUDIT_LOG,
+                fenced: writer_epoch.is_some() || log.info.name == AUDIT_LOG,
                 next_claim: log.next_claim,
                 retention: log.info.retention.filter(|_| plan.resume_retention),
                 lineage: lineage::after_fork(log.info.line(), log.offsets.end, log.highest_fork),

@@ -3,34 +3,29 @@
 use std::{fmt, str::FromStr};
 
 use axum::http::HeaderValue;
-use quorate_client::table::Expect;
+use quorate_client::table::{Expect, RowVersion};
 
 use crate::{
-    call::{Call, number},
+    call::Call,
     names::{IF_MATCH, IF_NONE_MATCH},
     problem::Problem,
 };
 
-/// One version of a row. The offset alone would also match a row of a later table with the same name.
+/// A row's version in quotes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ETag {
-    pub incarnation: u64,
-    pub offset: u64,
-    /// Only in a topic, whose partitions can have the same incarnation.
-    pub partition: Option<u32>,
-}
+pub struct ETag(pub RowVersion);
 
 impl ETag {
-    fn matches(self, row: Self) -> bool {
-        let is_elsewhere = self.partition.zip(row.partition).is_some_and(|(own, its)| own != its);
-        self.incarnation == row.incarnation && self.offset == row.offset && !is_elsewhere
+    fn matches(self, Self(row): Self) -> bool {
+        let own = self.0;
+        let is_elsewhere = own.partition.zip(row.partition).is_some_and(|(own, its)| own != its);
+        own.incarnation == row.incarnation && own.offset == row.offset && !is_elsewhere
     }
 }
 
 impl fmt::Display for ETag {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let partition = self.partition.map(|index| format!("-{index}")).unwrap_or_default();
-        write!(f, "\"{}-{}{partition}\"", self.incarnation, self.offset)
+        write!(f, "\"{}\"", self.0)
     }
 }
 
@@ -45,15 +40,8 @@ impl FromStr for ETag {
 
     /// The quotes are optional, because shells remove them.
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let mut parts = text.trim_matches('"').splitn(3, '-');
-        let mut parse = || {
-            Some(Self {
-                incarnation: number(parts.next()?).ok()?,
-                offset: number(parts.next()?).ok()?,
-                partition: parts.next().map(number).transpose().ok()?,
-            })
-        };
-        parse().ok_or("it must be one ETag of a row, such as \"65536-41\"")
+        let version = text.trim_matches('"').parse();
+        version.map(Self).map_err(|_| "it must be one ETag of a row, such as \"65536-41\"")
     }
 }
 
@@ -115,7 +103,7 @@ pub fn expected(call: &Call) -> Result<Expected, Problem> {
     if absent.is_some() {
         return Err(Problem::invalid("If-Match can't be combined with If-None-Match"));
     }
-    let Some(tag) = tag else {
+    let Some(ETag(tag)) = tag else {
         return Ok(Expected { row: Some(Expect::PRESENT), incarnation, partition: None });
     };
     if incarnation.is_some_and(|incarnation| incarnation != tag.incarnation) {
@@ -129,14 +117,14 @@ pub fn expected(call: &Call) -> Result<Expected, Problem> {
 mod tests {
     use super::*;
 
-    const TAG: ETag = ETag { incarnation: 65_536, offset: 41, partition: None };
+    const TAG: ETag = ETag(RowVersion { incarnation: 65_536, offset: 41, partition: None });
 
     #[test]
     fn tags_come_back() {
         assert_eq!(TAG.to_string(), "\"65536-41\"");
         assert_eq!("\"65536-41\"".parse(), Ok(TAG));
         assert_eq!("65536-41".parse(), Ok(TAG));
-        let in_topic = ETag { partition: Some(3), ..TAG };
+        let in_topic = ETag(RowVersion { partition: Some(3), ..TAG.0 });
         assert_eq!(in_topic.to_string().parse(), Ok(in_topic));
         for other in
             ["1-2-", "1-2-3-4", "*", "41", "\"\"", "1-", "1-+2", "W/\"1-2\"", "\"1-2\", \"1-3\""]

@@ -5,7 +5,7 @@ use std::slice;
 use axum::{body::Bytes, response::Response};
 use quorate_client::{
     Client, Consistency, Error, ReadHeader,
-    table::{Row, Table},
+    table::{Row, RowVersion, Table},
     topic::{Lookup, Search},
 };
 use quorate_proto::topics::split_name;
@@ -69,6 +69,15 @@ pub struct Rows {
 }
 
 impl Rows {
+    /// The version of the first row.
+    pub fn version_of(&self, first: &Row) -> RowVersion {
+        RowVersion {
+            incarnation: self.header.incarnation,
+            offset: first.offset,
+            partition: self.partition,
+        }
+    }
+
     fn of(search: &Search, keys: &[Bytes]) -> Result<Self, Error> {
         let found = search.found(keys)?;
         let first = keys.iter().find_map(|key| search.rows_of(key).first().copied());

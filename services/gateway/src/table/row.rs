@@ -9,7 +9,7 @@ use axum::{
 };
 use quorate_client::{
     AppendOptions, BatchBuilder, Client, Record, RecordDetails,
-    table::{Committed, Write},
+    table::{Committed, RowVersion, Write},
 };
 use quorate_kit::ttl::Ttl;
 use quorate_proto::{refusals::Refusal, v1 as wire};
@@ -80,11 +80,7 @@ async fn get(Input { client, call, .. }: Input<'_>) -> Result<Response, Problem>
     let mut answer = match found.rows.pop() {
         None => Problem::no_row(&call.log).answer(),
         Some(row) => {
-            let tag = ETag {
-                incarnation: found.header.incarnation,
-                offset: row.offset,
-                partition: found.partition,
-            };
+            let tag = ETag(found.version_of(&row));
             if conditions.refuse(tag) {
                 return Err(mismatch(row.key, tag));
             }
@@ -112,7 +108,7 @@ fn value(value: Bytes, tag: ETag, known: bool) -> Response {
 fn mismatch(key: Bytes, tag: ETag) -> Problem {
     let message = format!("the row's ETag is {tag}, which If-Match does not name");
     let detail = Refusal::of(wire::ErrorKind::KeyMismatch).detail(message);
-    let detail = wire::ErrorDetail { key: Some(key), key_offset: Some(tag.offset), ..detail };
+    let detail = wire::ErrorDetail { key: Some(key), key_offset: Some(tag.0.offset), ..detail };
     quorate_client::Error::from_detail(detail).into()
 }
 
@@ -182,11 +178,11 @@ async fn write(
     partitions::unanswered(&mut answer, &unanswered);
     if has_row {
         let partition = logs.last().and_then(|log| partitions::later_partition(call, log));
-        let tag = ETag {
+        let tag = ETag(RowVersion {
             incarnation: appended.incarnation,
             offset: appended.first_offset,
             partition: confined.or(partition),
-        };
+        });
         answer.headers_mut().insert(header::ETAG, tag.into());
     }
     Ok(answer)

@@ -81,7 +81,9 @@ async fn look_up(Input { client, call, upload, .. }: Input<'_>) -> Result<Respon
     };
     let found = partitions::rows(client, call, &keys).await?;
     let rows: Vec<String> = found.rows.iter().map(json::row).collect();
-    let mut answer = answer(&rows, "", &found.header);
+    let only = found.rows.first().filter(|_| keys.len() == 1);
+    let version = only.map(|row| format!(",\"version\":\"{}\"", found.version_of(row)));
+    let mut answer = answer(&rows, &version.unwrap_or_default(), &found.header);
     partitions::describe(&mut answer, &found);
     Ok(answer)
 }

@@ -88,12 +88,12 @@ impl Log {
     }
 
     pub fn read(&self) -> Read {
-        let read = self.caller.client.read(&self.partition.log);
+        let read = self.caller.client.read(&self.partition.log).uncompacted();
         read.incarnation(self.partition.incarnation).consistency(Consistency::new(self.level))
     }
 
     pub fn tail(&self) -> Tail {
-        let tail = self.caller.client.tail(&self.partition.log);
+        let tail = self.caller.client.tail(&self.partition.log).uncompacted();
         tail.incarnation(self.partition.incarnation).consistency(Consistency::new(self.level))
     }
 

@@ -185,7 +185,7 @@ pub(super) async fn prepare(
                 if !topic.is_adopted(old) {
                     topics.clone().dry_run(validate_only).adopt(topic.name(), old).await?;
                 }
-                match topics.check_configurable(topic).await {
+                match topics.check_configurable(topic.name()).await {
                     // The topic follows when its group is back.
                     Err(error) if error.is_outage() => Ok(()),
                     checked => checked,

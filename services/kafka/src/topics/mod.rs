@@ -68,7 +68,7 @@ pub(crate) fn log_name(topic: &str, index: i32) -> String {
 
 /// The cluster's topics, with the caller's permissions.
 fn topics_of(call: &Call) -> topic::Topics {
-    call.caller.client.topics().administrator(call.caller.administrator)
+    call.caller.client.topics()
 }
 
 /// The same for a change of the topic `name`, which must not go to a site that another one has replaced.

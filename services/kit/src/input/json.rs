@@ -216,12 +216,23 @@ struct Fields<'a> {
     // Records that were read have these. The log assigns new ones.
     #[serde(rename = "partition")]
     _partition: Option<IgnoredAny>,
+    #[serde(rename = "version", default, deserialize_with = "row_version")]
+    _version: (),
     #[serde(rename = "offset")]
     _offset: Option<IgnoredAny>,
     #[serde(rename = "timestamp_ms")]
     _timestamp_ms: Option<IgnoredAny>,
     #[serde(rename = "deliveries")]
     _deliveries: Option<IgnoredAny>,
+}
+
+/// Accepts only what `get` prints. Any other version is the user's own data, which would be lost.
+fn row_version<'de, D: serde::Deserializer<'de>>(field: D) -> Result<(), D::Error> {
+    let value = serde_json::Value::deserialize(field)?;
+    match value.as_str().map(str::parse::<quorate_client::table::RowVersion>) {
+        Some(Ok(_)) => Ok(()),
+        _ => Err(serde::de::Error::custom("unknown field `version`")),
+    }
 }
 
 struct Headers<'a>(Vec<Header<'a>>);

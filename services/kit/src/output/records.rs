@@ -11,7 +11,9 @@ use std::{
 
 use clap::ValueEnum;
 use quorate_client::{
-    ReadBatch, ReadRecord, Record, RecordDetails, schedule::Scheduled, table::Row,
+    ReadBatch, ReadRecord, Record, RecordDetails,
+    schedule::Scheduled,
+    table::{Row, RowVersion},
 };
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use serde::Serialize;
@@ -43,6 +45,8 @@ pub struct RecordWriter<W: Write> {
     show: Show,
     written: u64,
     partition: Option<u32>,
+    /// That of the next row.
+    version: Option<RowVersion>,
     is_terminal: bool,
 }
 
@@ -106,12 +110,17 @@ impl<W: Write> RecordWriter<W> {
     /// A writer to `out`.
     pub fn new(out: W, show: Show) -> Self {
         let out = BufWriter::with_capacity(BUFFER_BYTES, out);
-        Self { out, show, written: 0, partition: None, is_terminal: false }
+        Self { out, show, written: 0, partition: None, version: None, is_terminal: false }
     }
 
     /// Names the partition of the following records: in JSON, and as a first column of the full format.
     pub fn set_partition(&mut self, partition: Option<u32>) {
         self.partition = partition;
+    }
+
+    /// Adds a version to the next row, in JSON.
+    pub fn set_version(&mut self, version: RowVersion) {
+        self.version = Some(version);
     }
 
     /// Records written so far.
@@ -192,6 +201,7 @@ impl<W: Write> RecordWriter<W> {
             }
             Show::Json => {
                 let view = RecordView {
+                    version: None,
                     partition: None,
                     offset,
                     timestamp_ms: None,
@@ -237,7 +247,8 @@ impl<W: Write> RecordWriter<W> {
                 writeln!(self.out, "{}\t{time}\t{key}\t{}", read.offset, escaped(&record.value))
             }
             Show::Json => {
-                let view = RecordView { partition: self.partition, ..view(read, details) };
+                let version = self.version.take().map(|version| version.to_string());
+                let view = RecordView { partition: self.partition, version, ..view(read, details) };
                 let line = self.json(&view);
                 writeln!(self.out, "{line}")
             }
@@ -291,6 +302,8 @@ struct RecordView<'a> {
     /// This and the time can only be absent in [`RecordWriter::deletion`].
     #[serde(skip_serializing_if = "Option::is_none")]
     offset: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    version: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     timestamp_ms: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -349,6 +362,7 @@ fn view<'a>(read: &'a ReadRecord, details: &RecordDetails) -> RecordView<'a> {
     RecordView {
         partition: None,
         offset: Some(read.offset),
+        version: None,
         timestamp_ms: Some(read.timestamp_ms),
         record_timestamp_ms: details.timestamp_ms,
         ttl_ms: details.ttl_ms,

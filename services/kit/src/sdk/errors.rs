@@ -98,6 +98,7 @@ impl Failure {
             return self;
         };
         let Some((action, log)) = rule.split_once(':') else { return self };
+        let log = log.strip_suffix("/#").unwrap_or(log);
         if log != topic && split_name(log).is_none_or(|(owner, _)| owner != topic) {
             return self;
         }
@@ -139,7 +140,7 @@ fn advice(error: &Error) -> Option<String> {
     }
     match error.reason() {
         // These messages have their own advice. A new log would be in a lost partition's way.
-        Some(ErrorReason::LostPartition | ErrorReason::ExpiredToken) => return None,
+        Some(ErrorReason::LostPartition(_) | ErrorReason::ExpiredToken) => return None,
         Some(ErrorReason::UnknownTopic) => return Some(LIST_TOPICS.into()),
         Some(ErrorReason::Partitioned) if error.effect() == quorate_client::Effect::None => {
             return Some(

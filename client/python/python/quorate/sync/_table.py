@@ -4,6 +4,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from types import EllipsisType
 from typing import Any
 
 from .. import _native
@@ -38,7 +39,8 @@ class Gets:
         """Returns the row of a key, or `None` in its place. The other arguments are those of `Client.read`."""
         found = wait(self._source.get([key], (level, at_least, bookmark, on_unmet)))
         self._notices.warn()
-        return Found(found.rows[0] if found.rows else None, found.header, found.local, found.unanswered)
+        row = found.rows[0] if found.rows else None
+        return Found(row, found.header, found.local, found.unanswered, found.first_version)
 
     def get_many(
         self,
@@ -100,6 +102,7 @@ class Table(Gets):
         value: Any,
         *,
         headers: Headers | None = None,
+        if_version: str | EllipsisType | None = ...,
         if_offset: int | None = None,
         if_absent: bool = False,
         if_present: bool = False,
@@ -107,8 +110,10 @@ class Table(Gets):
     ) -> Appended:
         """Sets the row of a key to a value, as in `Record`. The row's offset is the result's `first_offset`.
 
-        With `if_offset`, the key's row must have this offset. With `if_absent`, there must be none, and with
-        `if_present`, any. The row expires after `ttl` seconds; `math.inf` overrides the table's default.
+        With `if_version`, the key must be as a get has found it: its row has this `Found.version`, or with `None` there
+        is none. With `if_offset`, its row must have this offset, which a row of a later table can have too. With
+        `if_absent`, there must be none, and with `if_present`, any. The row expires after `ttl` seconds; `math.inf`
+        overrides the table's default.
 
         >>> created = client.create_table("owners")
         >>> owners = client.table("owners")
@@ -118,23 +123,24 @@ class Table(Gets):
         ... except quorate.KeyMismatch as error:
         ...     print(error.key, error.key_offset)
         b'printer' 0
-        >>> done = owners.delete("printer", if_offset=done.first_offset)
+        >>> done = owners.delete("printer", if_version=(owners.get("printer")).version)
         """
         record = Record(value, key=key, headers=headers, ttl=ttl)
-        return self.write(record, expect=_expect(key, if_offset, if_absent, if_present))
+        return self.write(record, expect=_expect(key, if_version, if_offset, if_absent, if_present))
 
     def delete(
         self,
         key: Key,
         *,
         headers: Headers | None = None,
+        if_version: str | EllipsisType | None = ...,
         if_offset: int | None = None,
         if_absent: bool = False,
         if_present: bool = False,
     ) -> Appended:
         """Removes the row of a key. A key without a row is no error. The other arguments are those of `put`."""
         record = Record(key=key, headers=headers, deleted=True)
-        return self.write(record, expect=_expect(key, if_offset, if_absent, if_present))
+        return self.write(record, expect=_expect(key, if_version, if_offset, if_absent, if_present))
 
     def delete_prefix(self, prefix: Key, *, writer_epoch: int | None = None) -> DeletedRows:
         """Removes the rows whose keys begin with a prefix; the empty one removes all.
@@ -159,8 +165,8 @@ class Table(Gets):
     ) -> Appended:
         """Changes several rows in one atomic step. Every record needs a key.
 
-        `expect` has the offset that the row of each key must have, or `None` if it must have no row. Otherwise the call
-        raises `KeyMismatch` and changes nothing. The other arguments are those of `Client.append`.
+        `expect` has the version or offset that each key's row must have, or `None` if it must have no row. Otherwise the
+        call raises `KeyMismatch` and changes nothing. The other arguments are those of `Client.append`.
 
         >>> created = client.create_table("users")
         >>> users = client.table("users")
@@ -297,7 +303,13 @@ class Cache(Gets):
         self._source.close()
 
 
-def _expect(key: Key, offset: int | None, absent: bool, present: bool) -> dict[Key, Expected]:
+def _expect(
+    key: Key, version: str | EllipsisType | None, offset: int | None, absent: bool, present: bool
+) -> dict[Key, Expected]:
+    if not isinstance(version, EllipsisType):
+        if absent or present or offset is not None:
+            raise Invalid("if_version can't be combined with another condition")
+        return {key: version}
     if present:
         if absent or offset is not None:
             raise Invalid("if_present can't be combined with if_offset or if_absent")

@@ -61,7 +61,7 @@ class TopicCalls(Calls):
         wait(self._topics.grow(name, partitions))
 
     def delete_topic(self, name: str) -> None:
-        """Deletes a topic with all its records and cursors. If that is interrupted, call it again."""
+        """Deletes a topic with all its records and cursors."""
         wait(self._topics.delete(name))
 
     def topic_producer(self, topic: str, *, writer_epoch: int | None = None) -> TopicProducer:

@@ -1,7 +1,7 @@
 //! Cleanup policies, as consumers see them. The state machine's tests have the contract as a property.
 
 use kafka_protocol::ResponseError::OffsetOutOfRange;
-use quorate_client::{Attributes, LogOptions};
+use quorate_client::Attributes;
 
 use super::{EARLIEST, MIB, Sdk, error, fetch_one, list, list_in, offsets};
 use crate::{
@@ -132,9 +132,7 @@ fn a_policy_that_an_earlier_version_has_only_stored_takes_effect() {
     let settings = [(POLICY, "compact,delete"), ("segment.ms", "1")];
     let stored = settings.map(|(name, value)| (format!("kafka.config.{name}"), value.to_owned()));
     let attributes = Attributes::from(stored);
-    let options = LogOptions::default();
-    let create = site.sdk.client.create_log_with_attributes("t", &options, &attributes);
-    site.sdk.runtime.block_on(create).unwrap();
+    site.sdk.runtime.block_on(crate::steps::create(&site.cluster.address(1), "t", &attributes));
     site.produce("a=1 b=1 a=2");
     site.wait_for(&[1, 2]);
 }

@@ -16,7 +16,7 @@ use kafka_protocol::{
     },
     records::{Compression, Record, RecordBatchEncoder, RecordEncodeOptions, TimestampType},
 };
-use quorate_client::{Attributes, Client, Consistency, LogInfo, LogOptions, attributes_of};
+use quorate_client::{Attributes, Client, Consistency, LogInfo, attributes_of};
 use tokio::runtime::Runtime;
 
 use crate::{
@@ -197,6 +197,7 @@ impl Admin {
 pub struct Logs {
     runtime: Runtime,
     client: Client,
+    address: String,
 }
 
 impl Logs {
@@ -205,6 +206,7 @@ impl Logs {
         Self {
             runtime: Runtime::new().unwrap(),
             client: builder.single_logs(true).build().unwrap(),
+            address: cluster.address(1),
         }
     }
 
@@ -232,10 +234,7 @@ impl Logs {
     }
 
     pub fn create(&self, log: &str, attributes: &Attributes) {
-        let options = LogOptions::default();
-        self.runtime
-            .block_on(self.client.create_log_with_attributes(log, &options, attributes))
-            .unwrap();
+        self.runtime.block_on(crate::steps::create(&self.address, log, attributes));
     }
 
     /// Puts a plain log into a missing partition's place, which only a node of an earlier release would create.
@@ -243,9 +242,7 @@ impl Logs {
         let marks =
             ["kafka.id", "kafka.partition_of"].map(|name| (name.to_owned(), "id".to_owned()));
         self.create(log, &marks.into());
-        self.runtime
-            .block_on(self.client.set_attributes(log, &Attributes::new(), None, None))
-            .unwrap();
+        self.runtime.block_on(crate::steps::set(&self.address, log, &Attributes::new()));
     }
 
     /// Stores a default without telling any topic, like a gateway of 0.9.0, or one that is killed afterwards.
@@ -256,11 +253,11 @@ impl Logs {
         self.runtime.block_on(self.client.set_attributes(log, &attributes, None, None)).unwrap();
     }
 
-    /// Takes only the first step of a change, like a gateway that is killed after it.
+    /// Takes only the first step of a change, like a gateway of 0.10.0 that is killed after it.
     pub fn begin(&self, name: &str, more: &[(&str, &str)]) {
         let (mut attributes, _) = attributes_of(&self.all(name)[name]);
         attributes
             .extend(more.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-        self.runtime.block_on(self.client.set_attributes(name, &attributes, None, None)).unwrap();
+        self.runtime.block_on(crate::steps::set(&self.address, name, &attributes));
     }
 }

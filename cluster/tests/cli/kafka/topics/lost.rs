@@ -1,4 +1,4 @@
-//! A lost partition stays lost, while an interrupted creation is finished.
+//! A lost partition stays lost.
 
 use kafka_protocol::ResponseError::*;
 use quorate_client::Attributes;
@@ -58,12 +58,11 @@ fn no_creation_replaces_a_lost_first_partition() {
 }
 
 #[test]
-fn a_creation_that_an_earlier_release_began_is_finished_once() {
-    let Site { a, logs, .. } = &mut Site::start();
+fn a_partition_that_release_0_8_has_not_created_counts_as_lost() {
+    let Site { a, logs, cluster, .. } = &mut Site::start();
     store_as_released(logs, "t", &[2]);
     assert_eq!(a.create("t", 3, &[]), Err(TopicAlreadyExists));
-    assert_eq!(logs.names("t"), ["t", "t/1", "t/2"]);
-    logs.delete("t/1");
-    assert_eq!(a.create("t", 3, &[]), Err(TopicAlreadyExists));
     assert_eq!(logs.names("t"), ["t", "t/2"]);
+    cluster.ok(&["topic", "recreate", "t", "--partition", "1"]);
+    assert_eq!(a.produce("t", 1), Ok(0));
 }

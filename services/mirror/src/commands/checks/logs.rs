@@ -298,6 +298,6 @@ impl Checks<'_> {
 }
 
 async fn probe(side: &Side<'_>, log: &str, offset: u64) -> quorate_client::Result<()> {
-    let read = side.site.client.read(log).from_offset(offset).max_records(1);
+    let read = side.site.client.read(log).uncompacted().from_offset(offset).max_records(1);
     read.consistency(Consistency::eventual()).open().await?.next_batch().await.map(drop)
 }

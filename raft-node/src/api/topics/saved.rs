@@ -1,14 +1,19 @@
 //! Copies of a topic's settings in its next few partitions, from which a lost partition 0 is recreated.
 //!
-//! Only [`Topics::recreate`] reads them. A copy may be outdated, because its group was down, or because another program
-//! changed the topic. So it never decides what is deleted: the limits of a remaining log do.
+//! Only `recreate` reads them. A copy may be outdated, because its group was down.
+//! So it never decides what is deleted: the limits of a remaining log do.
 
 use std::time::Duration;
 
-use quorate_proto::topics::{COMPACTS, SAVED, SAVED_SETTING, SETTING, attribute};
+use futures::future::join_all;
+use quorate_client::{
+    Attributes, LogInfo, attributes_of,
+    topic::{Topic, TopicError},
+};
+use quorate_proto::topics::{COMPACTS, SAVED, SAVED_SETTING, SETTING, attribute, log_name};
 
-use super::{Topic, TopicError, Topics, logs};
-use crate::{Attributes, Client, LogInfo, attributes_of};
+use super::job::{Job, replace_attributes};
+use crate::runtime;
 
 /// The partitions from 1 to this have a copy. They are usually in several groups.
 const LAST_WITH_COPY: u32 = 4;
@@ -48,39 +53,37 @@ pub(super) fn newest<'a>(partitions: impl Iterator<Item = &'a LogInfo>) -> Attri
     attributes.into_iter().filter_map(original).collect()
 }
 
-impl Topics {
+impl Job {
     /// Renews the copies after a change. The change has succeeded even if this fails.
     pub(super) async fn save_settings(&self, changed: &Topic) {
-        let client = &self.client.with_timeout(TIMEOUT);
         let name = changed.name();
-        let save = |position: u32| save_in(client, name, position + 1);
-        for saved in logs::read_each(LAST_WITH_COPY.min(changed.partitions - 1), save).await {
-            if let Err(error) = saved {
-                tracing::debug!(topic = name, %error, "a copy of the topic's settings stays outdated");
+        let indexes = 1..=LAST_WITH_COPY.min(changed.partitions - 1);
+        let saves = indexes.map(|index| runtime::timeout(TIMEOUT, self.save_in(name, index)));
+        for saved in join_all(saves.collect::<Vec<_>>()).await {
+            if !matches!(saved, Ok(Ok(()))) {
+                tracing::debug!(
+                    topic = name,
+                    ?saved,
+                    "a copy of the topic's settings stays outdated"
+                );
             }
         }
     }
-}
 
-/// The partition is read before the topic, and is written only if it hasn't changed. So no older copy replaces a newer.
-async fn save_in(client: &Client, name: &str, index: u32) -> Result<(), TopicError> {
-    loop {
-        let Some(log) = logs::describe(client, &super::log_name(name, index)).await? else {
-            return Ok(());
-        };
-        let topic = logs::find(client, name).await?;
-        let (stored, version) = attributes_of(&log);
-        let mut wanted = stored.clone();
-        wanted.retain(|name, _| !name.starts_with(SAVED_SETTING));
-        wanted.extend(copy_of(&topic));
-        let is_needed = has_settings(&topic) || stored.contains_key(SAVED);
-        if !topic.owns(&log) || !is_needed || wanted == stored {
-            return Ok(());
+    /// The partition is read before the topic, and is written only if it hasn't changed. So no older copy replaces a newer.
+    async fn save_in(&self, name: &str, index: u32) -> Result<(), TopicError> {
+        while let Some(log) = self.describe(&log_name(name, index)).await? {
+            let topic = self.find(name).await?;
+            let (stored, _) = attributes_of(&log);
+            let mut wanted = stored.clone();
+            wanted.retain(|name, _| !name.starts_with(SAVED_SETTING));
+            wanted.extend(copy_of(&topic));
+            let is_needed = has_settings(&topic) || stored.contains_key(SAVED);
+            let is_done = !topic.owns(&log) || !is_needed || wanted == stored;
+            if is_done || replace_attributes(&self.as_node, &log, &wanted).await?.is_some() {
+                break;
+            }
         }
-        match client.set_attributes(&log.name, &wanted, Some(log.incarnation), Some(version)).await
-        {
-            Err(error) if error.kind() == crate::ErrorKind::Conflict => {}
-            written => return Ok(written.map(drop)?),
-        }
+        Ok(())
     }
 }
