@@ -14,7 +14,7 @@ SHORT=(build rust faults simulation)
 CI_EXTRAS=(scripts alerts build-sdks sdk-units conformance)
 WIDE=(build-wide wide-rust build-sdks go python typescript kafka manual released faults-in-service)
 LONG=(rustdoc benchmarks cross sdk-faults kafka-faults kafka-clients browser packages ssh
-  basic-faults installed archive sites recovery half-alive swarm soak
+  basic-faults installed archive sites topics recovery half-alive swarm soak
   long-installed long-archive long-sites long-scale long-simulation mutants upgrades kubernetes dist install)
 ON_REQUEST=(repeat)
 # If one of these fails, the run ends.
@@ -312,6 +312,11 @@ stage_archive() {
 stage_sites() {
   build_tests
   fault_suite sites --faults cut,kill-nodes,killed-switch,drained-switch,outbox,max-loss
+}
+
+stage_topics() {
+  build_tests
+  fault_suite test --plan jepsen/scenarios/topics.json
 }
 
 stage_recovery() {

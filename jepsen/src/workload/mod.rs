@@ -23,7 +23,7 @@ pub mod archive;
 pub mod expiry;
 pub mod groups;
 mod kafka;
-mod keys;
+pub mod keys;
 pub mod kinds;
 mod large_records;
 mod limited;

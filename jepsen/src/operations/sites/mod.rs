@@ -2,6 +2,7 @@
 //!
 //! - `switch`, `promote`, `rejoin`: changes of the site that accepts appends.
 //! - `transactions`: a switch under Kafka's transactional producers.
+//! - `topics`: a switch while a topic is changed.
 //! - `outages`: faults of one of the runner's paths, or of both sites at once.
 //! - `outbox`: a writer that stages its records on its own disk.
 
@@ -10,6 +11,7 @@ mod outbox;
 mod promote;
 mod rejoin;
 mod switch;
+mod topics;
 mod transactions;
 
 use super::{Course, Operation};
@@ -60,6 +62,14 @@ pub(super) const ALL: &[Operation] = &[
         workload: None,
         course: Course::Scripted,
         run: |context| Box::pin(transactions::switch(context)),
+    },
+    Operation {
+        name: "topics-switch",
+        what: "Switches sites while a mirrored topic is fenced, changed and grown.",
+        needs: &[MIRROR],
+        workload: None,
+        course: Course::Open,
+        run: |context| Box::pin(topics::switch(context)),
     },
     Operation {
         name: "max-loss",

@@ -20,22 +20,29 @@ use tokio::time::sleep;
 use crate::{finding::Finding, record::Recorder};
 
 const FIRST_PARTITIONS: u32 = 3;
-const MOST_PARTITIONS: u32 = 8;
-/// Rounds between two growths.
-const ROUNDS_TO_GROW: u64 = 8;
+const MOST_PARTITIONS: u32 = 40;
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The client that changes the topic.
-#[derive(Debug)]
-pub(super) struct Changer {
+#[derive(Clone, Debug)]
+pub struct Changer {
     pub client: Client,
     pub topic: String,
     pub recorder: Recorder,
     /// The changes that were checked in all partitions.
     pub checked: Arc<AtomicU64>,
+    /// The epoch of the last fence that has returned.
+    pub fenced: Arc<AtomicU64>,
+    /// Rounds between two growths.
+    pub rounds_to_grow: u32,
 }
 
 impl Changer {
+    pub fn new(client: Client, topic: String, recorder: &Recorder) -> Self {
+        let (checked, fenced) = Default::default();
+        Self { client, topic, recorder: recorder.clone(), checked, fenced, rounds_to_grow: 8 }
+    }
+
     pub async fn create(&self) -> Result<()> {
         let topic = Topic::new(&self.topic, FIRST_PARTITIONS, Settings::default());
         match self.client.topics().create(&topic).await {
@@ -48,7 +55,7 @@ impl Changer {
     pub async fn run(self) {
         let mut unanswered = BTreeSet::new();
         for round in 1.. {
-            let grown = FIRST_PARTITIONS + (round / ROUNDS_TO_GROW) as u32;
+            let grown = FIRST_PARTITIONS + round as u32 / self.rounds_to_grow;
             let topics = self.client.topics();
             let change = async {
                 match round % 2 {
@@ -79,6 +86,13 @@ impl Changer {
 
     async fn fence(&self) -> Result<()> {
         let epoch = self.client.fence(&self.topic, None, None).await?.writer_epoch;
+        self.fenced.store(epoch, Ordering::Relaxed);
+        self.check_last_fence().await
+    }
+
+    /// Fails also if a partition is missing.
+    pub async fn check_last_fence(&self) -> Result<()> {
+        let epoch = self.fenced.load(Ordering::Relaxed);
         for log in self.partitions().await? {
             // The writer that this partition would still accept, if the fence had missed it.
             let earlier = log.writer_epoch.filter(|own| *own < epoch);

@@ -1,7 +1,7 @@
 //! A topic that is written by key, and two cursors whose workers share its partitions. All use the
 //! Rust SDK. `clients` has their loops, and `checker` the rules. `changes` fences and changes another topic.
 
-mod changes;
+pub mod changes;
 mod checker;
 mod clients;
 
@@ -64,11 +64,10 @@ impl KeysLoad {
             checked_changes: Arc::default(),
         };
         load.insist("creating the topic", async || load.create().await).await?;
+        let topic = format!("{}-changed", load.scene.topic);
         let changer = Changer {
-            client: world.site(site).client_for_topics()?,
-            topic: format!("{}-changed", load.scene.topic),
-            recorder: load.recorder.clone(),
             checked: load.checked_changes.clone(),
+            ..Changer::new(world.site(site).client_for_topics()?, topic, &load.recorder)
         };
         load.insist("creating the second topic", async || changer.create().await).await?;
         load.workers.spawn(changer.run());
