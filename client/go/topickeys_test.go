@@ -323,8 +323,8 @@ func checkCallsForOneLog(t topicTest) {
 	expectPartitioned(t.T, second(t.client.Append(t.ctx, t.topic, quorate.Put("ada", nil))))
 
 	t.compact()
-	t.expect(valuesOf(t.ctx, t, t.client.AsLogs(), t.topic), "[new]")
-	t.expectWarnings(t.topic, 2)
+	t.expect(valuesOf(t.ctx, t, t.client.AsLogs(), t.topic), "[new new new]")
+	t.expectWarnings(t.topic, 1)
 }
 
 func second[T any](_ T, err error) error { return err }

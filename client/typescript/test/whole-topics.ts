@@ -248,7 +248,6 @@ export function wholeTopics(real: RealGateway): void {
     assert.deepEqual([seen, missed, warned()], [["1#1", "3#1", "3#2", "4#1", "6#1"], [], []]);
     assert.deepEqual((await quorate.read(deadLetter.log)).records.map(({ key }) => key), ["c"]);
 
-    assert.equal((await quorate.read(topic)).records.length, 1);
-    assert.match(warned().join("\n"), /^.*compaction.*readTopic$/);
+    assert.equal((await quorate.read(topic, { compacted: false })).records.length, 1);
   });
 }

@@ -188,6 +188,15 @@ impl Wanted {
     }
 }
 
+/// The answer to a change describes the topic. If the caller may not see that, the refusal must come before the change.
+async fn check_may_describe(topics: &Topics, name: &str) -> Result<(), Problem> {
+    match topics.lookup(name).await {
+        Err(error @ TopicError::Cluster(_)) => Err(problem(error)),
+        // The change itself judges the name, and what has it.
+        _ => Ok(()),
+    }
+}
+
 /// Creates a topic, or changes the settings of the one that exists. It adds no partitions to that,
 /// because a program that only makes sure that its topic exists must not move keys.
 async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, Problem> {
@@ -199,6 +208,7 @@ async fn put(Input { client, call, upload, .. }: Input<'_>) -> Result<Response, 
         false => None,
     };
     let new = wanted.new_topic(name, defaults.as_ref()).map_err(problem)?;
+    check_may_describe(&topics, name).await?;
     let status = match topics.create(&new).await {
         Ok(()) => StatusCode::CREATED,
         Err(exists @ TopicError::Exists(_)) => {
@@ -229,6 +239,7 @@ async fn patch(Input { client, call, upload, .. }: Input<'_>) -> Result<Response
         return Err(Problem::invalid("defaults apply only to a new topic, which PUT creates"));
     }
     let topics = client.topics();
+    check_may_describe(&topics, &call.log).await?;
     wanted.apply(&topics.clone().dry_run(true), &call.log).await.map_err(problem)?;
     wanted.apply(&topics, &call.log).await.map_err(interrupted)?;
     let topic = topics.find(&call.log).await.map_err(interrupted)?;

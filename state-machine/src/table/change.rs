@@ -114,7 +114,7 @@ impl Replicated for ChangeTableLimits {
             let Some(expired) = expired.filter(may_delete) else {
                 return Ok(Done::refused(Some(&log), Refused::RevivesRows(self.name.clone())));
             };
-            deletions = Some(expired.write(session, &mut log)?);
+            deletions = Some(expired.write_expired(session, name, &mut log)?);
         }
         log.table.as_deref_mut().expect("other logs were refused").set_limits(limits);
         session.set_log(name, Some(log.clone()));

@@ -171,7 +171,7 @@ impl Replicated for ExpireRows {
         let table = log.table.as_deref_mut().expect("other logs were refused");
         let removal = expiry::take_expired(session, log.incarnation, table, &log.aging)?;
         let has_more = table.expiry.due().is_some_and(|due| due <= session.now());
-        let deletions = removal.write(session, &mut log)?;
+        let deletions = removal.write_expired(session, name, &mut log)?;
         session.set_log(name, Some(log.clone()));
         let removed = RemovedRows { deletions, delivered: None, has_more, next_key: None };
         Ok(Done::accepted(Some(&log), removed))

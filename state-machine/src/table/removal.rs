@@ -6,15 +6,17 @@
 
 use bytes::Bytes;
 
-use super::{Row, after_prefix, append::Changes, head::RowHead, store};
+use super::{Row, after_prefix, append::Changes, head::RowHead, row::EXPIRED, store};
 use crate::{
     append,
     apply::Session,
+    attributes,
     batch::{self, Fields, RecordRef},
     codec::owned,
     command::DeleteRows,
     entry::PartHeader,
     keys::{self, ROW},
+    level::FormatLevel,
     limits::{
         MAX_BATCH_BYTES, MAX_TABLE_KEY_BYTES, REMOVAL_KEY_BYTES, REMOVAL_KEYS, REMOVAL_READ_BYTES,
     },
@@ -25,8 +27,8 @@ use crate::{
     view::{View, ViewError},
 };
 
-/// A deletion is at most 8 bytes longer than its key.
-const MAX_STEP_BYTES: usize = REMOVAL_KEY_BYTES + MAX_TABLE_KEY_BYTES + 8 * REMOVAL_KEYS;
+/// A deletion is at most 32 bytes longer than its key.
+const MAX_STEP_BYTES: usize = REMOVAL_KEY_BYTES + MAX_TABLE_KEY_BYTES + 32 * REMOVAL_KEYS;
 
 const _: () = assert!(MAX_STEP_BYTES <= MAX_BATCH_BYTES, "a step fits into one batch");
 
@@ -105,11 +107,34 @@ impl Removal {
         session: &mut Session<'_, V>,
         log: &mut LogMeta,
     ) -> Result<Appended, ViewError> {
+        self.write_with(session, log, &[])
+    }
+
+    /// Like [`Self::write`], for expired rows. In a topic of several partitions, the deletions are marked as such.
+    pub(super) fn write_expired<V: View>(
+        self,
+        session: &mut Session<'_, V>,
+        name: &str,
+        log: &mut LogMeta,
+    ) -> Result<Appended, ViewError> {
+        let is_marked = session.has(FormatLevel::V0_11)
+            && (attributes::is_partition(session, log)?
+                || attributes::partitions(session, name, log)? > 1);
+        self.write_with(session, log, if is_marked { &[(EXPIRED, b"")] } else { &[] })
+    }
+
+    fn write_with<V: View>(
+        self,
+        session: &mut Session<'_, V>,
+        log: &mut LogMeta,
+        headers: &[(&str, &[u8])],
+    ) -> Result<Appended, ViewError> {
         if self.rows.is_empty() {
             return Ok(appended(log, log.next_offset, log.last_timestamp.max(session.now())));
         }
         let batch = batch::encode(self.rows.iter().map(|row| RecordRef {
             key: Some(&row.key),
+            headers: headers.to_vec(),
             deleted: true,
             ..RecordRef::default()
         }));

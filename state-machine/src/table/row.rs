@@ -20,6 +20,9 @@ const FORMAT: u8 = 1;
 /// Begins an entry by offset that has the record.
 const WITH_RECORD: u8 = 2;
 
+/// The header of a deletion that ends a row's time to live, in a topic of several partitions.
+pub(super) const EXPIRED: &str = "quorate-expired";
+
 /// The latest record of a key. It may be a deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Row {
@@ -42,6 +45,14 @@ impl Row {
         let (view, key) = parse(&record)?;
         let key = record.slice_ref(key);
         Ok(Self { offset, timestamp, key, deleted: view.deleted, ttl_ms: view.ttl_ms, record })
+    }
+
+    /// Whether it is a deletion that hides the key's older rows in the topic's other partitions. An expiry doesn't:
+    /// such a row can be newer than the one that has expired.
+    #[must_use]
+    pub fn deletes_in_topic(&self) -> bool {
+        let is_expiry = |view: RecordView<'_>| view.headers().any(|(name, _)| name == EXPIRED);
+        self.deleted && !RecordView::of(&self.record).is_ok_and(is_expiry)
     }
 
     pub(crate) fn encode(&self) -> Bytes {

@@ -180,7 +180,7 @@ pub(super) async fn configure(
 }
 
 /// The actions that [`delete`] needs.
-pub const TO_DELETE: &str = "configure,delete";
+pub const TO_DELETE: &str = "view,configure,delete";
 
 pub async fn delete(client: &Client, name: &str, yes: bool, output: Output) -> Result<(), Failure> {
     let found = match described(client, name).await {
@@ -251,7 +251,7 @@ pub(super) async fn recreate(
     output.answer(&json!({ "name": name, "recreated": done }), || match done[..] {
         [] => format!("{name} has no lost partitions\n"),
         _ => {
-            format!("recreated {} of {name}, without records or cursors\n", render::numbered(&done))
+            format!("recreated {} of {name}, without records\n", render::numbered(&done))
         }
     })
 }

@@ -122,3 +122,20 @@ fn under_any_name_a_read_needs_a_token_that_the_cluster_checks() {
     let console = gateway.send("GET", "/", &[("host", "gateway.logs.svc")], b"");
     assert!(console.header("content-security-policy").unwrap().starts_with("default-src 'none'"));
 }
+
+#[test]
+fn a_refused_change_of_a_topic_has_no_effect() {
+    let cluster = Cluster::secured();
+    cluster.ok(&["access", "add", "blind", "--allow", "create,configure:t/#"]);
+    let shown = format!("Bearer {}", cluster.ok(&["access", "token", "blind"]).trim());
+    let gateway = Gateway::start(&cluster, &[]);
+    let ask = |method| {
+        gateway.send(method, "/v1/topics/t", &[("authorization", &shown)], br#"{"partitions": 3}"#)
+    };
+    ask("PUT").with(403);
+    cluster.ok(&["topic", "create", "t", "--partitions", "2"]);
+    ask("PATCH").with(403);
+    assert_eq!(cluster.json(&["topic", "describe", "t"])["partition_count"], 2);
+    cluster.ok(&["access", "add", "blind", "--allow", "view:t/#"]);
+    assert_eq!(ask("PATCH").with(200)["partition_count"], 3);
+}

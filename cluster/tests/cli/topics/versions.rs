@@ -64,6 +64,9 @@ fn a_deletion_hides_the_older_row_in_another_partition() {
         assert_eq!(ok(line), "b\n", "{line}");
     }
     cluster.fails(&words("put t a stale --if-present"), 1);
+    ok("put t other x --partition 0 --ttl 1h");
+    cluster.fails(&words("get t a"), 6);
+    ok("delete-key t other");
     ok("put t a new --if-absent");
     ok("delete-key t c");
     cluster.fails(&words("get t c --partition 1"), 6);
@@ -76,7 +79,6 @@ fn an_expiry_hides_no_newer_row_in_another_partition() {
     let cluster = Cluster::of(1);
     let ok = |line: &str| cluster.ok(&words(line));
     ok("topic create t --partitions 2 --table");
-    ok("log table-limits t --default-ttl 1h --yes");
     ok("put t/1 a old --ttl 500ms");
     ok("put t a new --partition 0");
     cluster.wait("the deletion", |cluster| cluster.next_offset("t/1") == 2);

@@ -239,3 +239,16 @@ fn an_archiver_that_may_not_report_names_the_rule() {
     site.ok(&words("access add service --allow configure:t/#"));
     assert!(!exits(&site, &once, 0).contains("can't report"));
 }
+
+#[test]
+fn a_recreated_partition_0_keeps_the_topics_owner() {
+    let site = secured('a', "--allow read,create:t/#");
+    exits(&site, "topic create t --partitions 2", 0);
+    site.ok(&words("log delete t --partition 0 --yes"));
+    site.ok(&words("topic recreate t --all"));
+    let stored = || site.json(&words("access show service"))["stored_bytes_now"].as_u64();
+    let before = stored();
+    fs::write(site.path("input"), "record\n").expect("a file");
+    site.ok(&["append", "t", "--partition", "0", &site.path("input").display().to_string()]);
+    site.wait("the record in the owner's quota", |_| stored() > before);
+}

@@ -193,7 +193,9 @@ async fn begin(
         let Some(skips_compacted) = beginning.skips_compacted(log, from, source)? else {
             return Ok(None);
         };
-        let mut cursor = cursor_of(request, log, from)?;
+        // A read that ends among the compacted records is empty, and its header says why.
+        let to = request.to_offset.map(|to| if skips_compacted { to.max(from.0) } else { to });
+        let mut cursor = cursor_of(request, log, from, to)?;
         let is_among_rows = cursor.is_among_rows(log.start_offset);
         // Only a view can serve further messages.
         let batches =
@@ -231,8 +233,9 @@ pub(super) fn cursor_of(
     request: &ReadRequest,
     log: &LogDescription,
     from: Offset,
+    to_offset: Option<u64>,
 ) -> Result<Cursor, ApiError> {
-    let end = match request.to_offset {
+    let end = match to_offset {
         Some(to) if to < from.0 => {
             let why = format!(
                 "to_offset is {to}, which is before the start of the read at offset {from}"

@@ -113,15 +113,6 @@ struct Got {
     needs_tick: bool,
 }
 
-/// An expiry says nothing about a newer row in another partition. Its deletion has no timestamp of its own, unlike
-/// those of Kafka's clients.
-fn is_from_a_writer(log: &LogDescription, deletion: &quorate_state_machine::table::Row) -> bool {
-    let may_expire =
-        |table: &Table| table.limits.default_ttl_ms.is_some() || table.expiry.keys_with_ttl > 0;
-    !log.table.as_deref().is_some_and(may_expire)
-        || wire::Record::decode(deletion.record.clone()).is_ok_and(|it| it.timestamp_ms.is_some())
-}
-
 async fn get_once(
     context: &Context,
     request: &GetKeysRequest,
@@ -152,7 +143,7 @@ async fn get_once(
             if is_absent {
                 newest_deletion = newest_deletion.max(Some(row.offset.0));
             }
-            if row.deleted && is_from_a_writer(&log, &row) {
+            if row.deletes_in_topic() {
                 deletions.push(wire::KeyDeletion { key_index, timestamp_ms: row.timestamp.0 });
             }
             if is_absent || row.offset < first_offset {
@@ -281,7 +272,7 @@ impl Progress {
         let (mut rows, next) = match std::mem::replace(&mut self.next, Next::End) {
             Next::Key { from, to } if self.deletions => {
                 let mut page = state.deletions(log, (&from, to.as_deref()), most, self.reverse)?;
-                page.rows.retain(|row| is_from_a_writer(log, row));
+                page.rows.retain(quorate_state_machine::table::Row::deletes_in_topic);
                 let rest = |bound| match self.reverse {
                     true => Next::Key { from, to: Some(bound) },
                     false => Next::Key { from: bound, to },

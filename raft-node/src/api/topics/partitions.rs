@@ -134,15 +134,17 @@ impl Job {
         &self,
         topic: &Topic,
     ) -> Result<CreatePartitionRequest, TopicError> {
-        let owner = async {
-            let (name, group) = self.context.locate(topic.name())?;
-            let deadline = Deadline::within(self.as_node.timeout());
-            let view = read::view(&self.context, group, None, deadline).await?;
-            Ok::<_, ApiError>(view.state.owner_of(&name)?)
-        };
-        let owner = owner.await.map_err(refused)?.map(|name| name.to_string());
+        let owner = self.owner_of(&topic.log).await.map_err(refused)?;
         let owner = owner.or(self.caller.name().map(str::to_owned)).unwrap_or_default();
         Ok(CreatePartitionRequest { owner, ..self.inherited_from(&topic.log).await? })
+    }
+
+    /// The principal in whose quota a log counts. Fails unless this node has a replica of the log.
+    pub(super) async fn owner_of(&self, log: &LogInfo) -> Result<Option<String>, ApiError> {
+        let (name, group) = self.context.locate(&log.name)?;
+        let deadline = Deadline::within(self.as_node.timeout());
+        let view = read::view(&self.context, group, None, deadline).await?;
+        Ok(view.state.owner_of(&name)?.map(|name| name.to_string()))
     }
 
     /// Creates a partition's log. Returns the log that has its name afterwards, and whether this call has created it.

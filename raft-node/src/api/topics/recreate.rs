@@ -45,7 +45,14 @@ impl Job {
         if self.dry_run {
             return Ok(());
         }
-        let inherited = self.inherited_from(last).await?;
+        let mut inherited = self.inherited_from(last).await?;
+        // If this node has a replica of no other partition, the caller becomes the owner.
+        for log in listed.logs.iter().filter(|log| topic.owns(log)) {
+            if let Ok(owner) = self.owner_of(log).await {
+                inherited.owner = owner.unwrap_or_default();
+                break;
+            }
+        }
         let (first, _) = self.create_log(&topic, (0, &topic.attributes()), &inherited).await?;
         if Topic::of(first)?.id != topic.id {
             return Err(not_lost(name, 0));

@@ -46,7 +46,7 @@ pub(in crate::api::read) async fn read(
         request: request.clone(),
         group,
         // The archive also has the records that compaction has dropped.
-        cursor: Cursor { compacted: false, ..cursor_of(request, &log, from)? },
+        cursor: Cursor { compacted: false, ..cursor_of(request, &log, from, request.to_offset)? },
         archived,
     };
     let batches = read.step(&view, &log)?;
