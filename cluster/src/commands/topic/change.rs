@@ -251,7 +251,7 @@ pub(super) async fn recreate(
     output.answer(&json!({ "name": name, "recreated": done }), || match done[..] {
         [] => format!("{name} has no lost partitions\n"),
         _ => {
-            format!("recreated {} of {name}, without records\n", render::numbered(&done))
+            format!("recreated {} of {name}, without records or cursors\n", render::numbered(&done))
         }
     })
 }
