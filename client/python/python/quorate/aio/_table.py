@@ -164,8 +164,8 @@ class Table(Gets):
     ) -> Appended:
         """Changes several rows in one atomic step. Every record needs a key.
 
-        `expect` has the version or offset that each key's row must have, or `None` if it must have no row. Otherwise the
-        call raises `KeyMismatch` and changes nothing. The other arguments are those of `Client.append`.
+        `expect` has the version or offset that each key's row must have, or `None` if it must have no row. Otherwise
+        the call raises `KeyMismatch` and changes nothing. The other arguments are those of `Client.append`.
 
         >>> created = await client.create_table("users")
         >>> users = client.table("users")
